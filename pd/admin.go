@@ -4,12 +4,8 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
-	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -118,69 +114,4 @@ func (a *admin) Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyRespons
 		return nil
 	})
 	return resp, err
-}
-
-// GetConfig implements pdpb.PlacementServer.
-func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
-	resp := &pdpb.GetConfigResponse{}
-	err := a.do(ctx, func(k *keeper) error {
-		for _, s := range placement.Settings() {
-			resp.Settings = append(resp.Settings, &pdpb.Setting{
-				Name: s.Name, About: s.About,
-				Value:        s.Value(k.placing.rules),
-				DefaultValue: s.Value(placement.Rules{}.WithDefaults()),
-			})
-		}
-		return nil
-	})
-	return resp, err
-}
-
-// SetConfig implements pdpb.PlacementServer.
-func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
-	return &pdpb.SetConfigResponse{}, a.do(ctx, func(k *keeper) error {
-		err := k.resteer(ctx, func(s *pdpb.Steering) error {
-			_, err := enter(s, req)
-			return err
-		})
-		if err == nil {
-			k.log.Info("a setting of placement changed", "name", req.Name, "value", req.Value)
-		}
-		return err
-	})
-}
-
-// enter puts a setting among those that are, and returns the rules that follow.
-func enter(s *pdpb.Steering, req *pdpb.SetConfigRequest) (placement.Rules, error) {
-	if s.Settings == nil {
-		s.Settings = map[string]string{}
-	}
-	if s.Settings[req.Name] = req.Value; req.Value == "" {
-		delete(s.Settings, req.Name)
-	}
-	rules, err := placement.RulesOf(s.Settings)
-	if err != nil {
-		return rules, meta.Refuse("%v", err)
-	}
-	return rules, nil
-}
-
-// supposing is what the schedulers would look at if a setting had changed. None
-// is paused, for a pause ends; only what a person asked of single shards is left
-// out, which no setting moves.
-func (k *keeper) supposing(req *pdpb.SetConfigRequest) (schedule.Input, error) {
-	in := k.input()
-	in.Paused = func(name string) bool { return name == "admin" }
-	steering := proto.CloneOf(k.placing.steering.Steering)
-	rules, err := enter(steering, req)
-	if err != nil {
-		return in, err
-	}
-	in.Rules = rules
-	k.see(func(v *cluster.View) { // which stores count as lost follows from settings too
-		k.heed(v, steering.Settings, rules)
-		in.Picture = v.Picture(in.Picture.At)
-		k.heed(v, k.placing.steering.GetSettings(), k.placing.rules)
-	})
-	return in, nil
 }

@@ -93,7 +93,8 @@ func (k *keeper) wantedLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardReques
 		if !layout.Has(from) {
 			return layout, nil, meta.Refuse("shard %v has no replica on store %v, but on %v", sh.ID, from, layout)
 		}
-		return layout.Without(from).LedBy(0), k.warn(len(layout.Voters) - 1), nil
+		left := len(layout.Voters) - 1
+		return layout.Without(from).LedBy(0), append(k.warn(left), survival(left)), nil
 	}
 	return layout, nil, meta.Refuse("this version does not know the action %v", req.Action)
 }

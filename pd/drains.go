@@ -85,15 +85,9 @@ func (k *keeper) drainFindings() []cluster.Finding {
 	return found
 }
 
-// steeringFindings remind of what a person stopped, or asked for in vain.
+// steeringFindings remind of what a person stopped.
 func (k *keeper) steeringFindings(now time.Time) []cluster.Finding {
 	var found []cluster.Finding
-	if can := k.placing.picture.Hosts(); k.placing.steering.GetSettings()["placement.replicas"] != "" && can < k.placing.rules.Replicas {
-		found = append(found, cluster.Finding{
-			What: fmt.Sprintf("%d replicas of each shard are wanted, and %d stores can have one", k.placing.rules.Replicas, can),
-			Todo: "add a store, or want fewer (miructl config set placement.replicas)",
-		})
-	}
 	for name, until := range k.placing.steering.GetPaused() {
 		if !k.paused(name) {
 			continue

@@ -31,6 +31,8 @@ type placing struct {
 	numbered uint64
 	steering meta.Steering
 	rules    placement.Rules
+	// ignored are the stored settings that have no effect, with the cause.
+	ignored map[string]error
 	// picture is the latest.
 	picture *cluster.Picture
 	// looked is when the last look began, and cost how long it took: looking
@@ -69,34 +71,6 @@ func newPlacing() placing {
 // due reports whether something is under way that should be looked at again.
 func (p *placing) due(now time.Time) bool {
 	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.farewells) > 0)
-}
-
-// steer takes in what a person asked, as etcd has it. Settings that this version
-// does not understand count as not set.
-func (k *keeper) steer(s meta.Steering) {
-	k.placing.steering = s
-	rules, err := placement.RulesOf(s.Settings)
-	if err != nil {
-		k.log.Warn("a setting of placement is not understood; the defaults count", "cause", err)
-		rules = placement.Rules{}.WithDefaults()
-	}
-	k.placing.rules = rules
-	k.see(func(v *cluster.View) { k.heed(v, s.Settings, rules) })
-}
-
-// heed has the view judge stores and shards by the rules.
-func (k *keeper) heed(v *cluster.View, settings map[string]string, rules placement.Rules) {
-	timing := k.timing
-	if settings["store.disconnected-after"] != "" {
-		timing.Disconnected = rules.DisconnectedAfter
-	}
-	replicas := 0
-	if settings["placement.replicas"] != "" {
-		replicas = rules.Replicas
-	}
-	v.SetTiming(timing)
-	v.SetDownAfter(rules.DownAfter)
-	v.SetReplicas(replicas)
 }
 
 // place moves on what is under way, and once a second looks whether more should
@@ -241,6 +215,7 @@ func (k *keeper) pass(ctx context.Context, now time.Time) error {
 	k.metrics.pass.Observe(time.Since(began).Seconds())
 	k.noteDrains(now)
 	findings := append(k.steeringFindings(now), schedule.Findings(in)...)
+	findings = append(findings, k.settingFindings()...)
 	findings = append(findings, k.drainFindings()...)
 	findings = append(findings, k.wishFindings(now)...)
 	k.placementFindings.Store(&findings)

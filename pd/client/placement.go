@@ -69,8 +69,13 @@ func (p Placement) GetConfig(ctx context.Context) (*pdpb.GetConfigResponse, erro
 
 // SetConfig changes a setting of placement; an empty value means the default.
 func (p Placement) SetConfig(ctx context.Context, name, value string) error {
-	_, err := placement(ctx, p, "set config", pdpb.PlacementClient.SetConfig, &pdpb.SetConfigRequest{Name: name, Value: value})
+	_, err := p.ChangeSetting(ctx, &pdpb.SetConfigRequest{Name: name, Value: value})
 	return err
+}
+
+// ChangeSetting is SetConfig with the driver's description of the change.
+func (p Placement) ChangeSetting(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
+	return placement(ctx, p, "set config", pdpb.PlacementClient.SetConfig, req)
 }
 
 func placement[Req, Resp any](ctx context.Context, p Placement, what string,

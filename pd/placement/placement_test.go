@@ -1,11 +1,8 @@
 package placement
 
 import (
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -128,26 +125,6 @@ func TestRulesRefuseWhatCannotBe(t *testing.T) {
 		spoil(&r)
 		if err := r.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want a refusal of %q, got %v", want, err)
-		}
-	}
-}
-
-func TestSettingsAreReadAndWrittenInTheSameWords(t *testing.T) {
-	values := map[string]string{}
-	for _, s := range Settings() {
-		values[s.Name] = s.Value(Rules{}.WithDefaults())
-	}
-	r, err := RulesOf(values)
-	if err != nil || !reflect.DeepEqual(r, Rules{}.WithDefaults()) {
-		t.Errorf("the defaults came back as %+v, %v", r, err)
-	}
-	r, err = RulesOf(map[string]string{"placement.replicas": "5", "store.down-after": "20s", "placement.labels": "dc, host"})
-	if err != nil || r.Replicas != 5 || r.DownAfter != 20*time.Second || !slices.Equal(r.Labels, []string{"dc", "host"}) {
-		t.Errorf("%+v, %v", r, err)
-	}
-	for name, value := range map[string]string{"placement.street": "1", "placement.replicas": "many", "store.down-after": "1s"} {
-		if _, err := RulesOf(map[string]string{name: value}); err == nil {
-			t.Errorf("%s=%s was taken", name, value)
 		}
 	}
 }

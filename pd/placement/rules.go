@@ -97,17 +97,17 @@ func (r Rules) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	check(r.Replicas >= 1 && r.Replicas <= 7, "replicas %d: choose 1 to 7", r.Replicas)
+	check(r.Replicas >= 1 && r.Replicas <= 7, "replicas %d: %s", r.Replicas, replicasHint)
 	check(len(r.Labels) <= 8, "%d labels say where a store stands: at most 8 make sense", len(r.Labels))
 	check(r.Isolation == "" || slices.Contains(r.Labels, r.Isolation),
-		"isolation %q: it must be one of the labels %v", r.Isolation, r.Labels)
+		"placement.isolation %q must be one of placement.labels %v", r.Isolation, r.Labels)
 	check(r.DiskStop > 0 && r.DiskStop <= 0.98, "disk stop %v: choose a part of the disk up to 0.98", r.DiskStop)
 	check(r.StoreReplicas >= 1 && r.StoreReplicas <= 4096, "replicas of a store %d: choose 1 to 4096", r.StoreReplicas)
 	for _, limit := range []int{r.StoreIncoming, r.StoreOutgoing, r.StoreTransfers, r.Operators} {
 		check(limit >= 1 && limit <= 10_000, "limit %d: choose 1 to 10000; pause a scheduler to have it do nothing", limit)
 	}
 	check(r.DisconnectedAfter >= 2*time.Second, "disconnected after %v: at least 2s, stores report every second", r.DisconnectedAfter)
-	check(r.DownAfter > r.DisconnectedAfter, "down after %v: it must be longer than disconnected after %v", r.DownAfter, r.DisconnectedAfter)
+	check(r.DownAfter > r.DisconnectedAfter, "store.down-after (%v) must be longer than store.disconnected-after (%v)", r.DownAfter, r.DisconnectedAfter)
 	check(r.DeadAfter >= time.Second, "a name given up after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
 	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)

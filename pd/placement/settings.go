@@ -1,11 +1,24 @@
 package placement
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
 )
+
+// Names of the settings that decide which failures a shard survives.
+const (
+	ReplicasSetting  = "placement.replicas"
+	LabelsSetting    = "placement.labels"
+	IsolationSetting = "placement.isolation"
+)
+
+const replicasHint = "give an odd number from 1 to 7"
+
+var errUnknown = errors.New("this release has no such setting")
 
 // Setting is one rule by its name, as people read and set it.
 type Setting struct {
@@ -16,9 +29,9 @@ type Setting struct {
 // Settings lists the rules that can be set.
 func Settings() []Setting {
 	return []Setting{
-		{"placement.replicas", "voters that each shard shall have", func(r *Rules) any { return &r.Replicas }},
-		{"placement.labels", "labels that say where a store stands, the widest first", func(r *Rules) any { return &r.Labels }},
-		{"placement.isolation", "label that no two replicas of a shard may share; empty: none", func(r *Rules) any { return &r.Isolation }},
+		{ReplicasSetting, "voters that each shard shall have", func(r *Rules) any { return &r.Replicas }},
+		{LabelsSetting, "labels that say where a store stands, the widest first", func(r *Rules) any { return &r.Labels }},
+		{IsolationSetting, "label that no two replicas of a shard may share; empty: none", func(r *Rules) any { return &r.Isolation }},
 		{"placement.disk-stop", "part of its disk beyond which a store takes no replica", func(r *Rules) any { return &r.DiskStop }},
 		{"placement.store-replicas", "replicas that a store takes at most", func(r *Rules) any { return &r.StoreReplicas }},
 		{"limit.store-incoming", "states on their way to a store at once", func(r *Rules) any { return &r.StoreIncoming }},
@@ -50,39 +63,102 @@ func (s Setting) Value(r Rules) string {
 	panic(fmt.Sprintf("placement: the setting %s has a type that cannot be set", s.Name))
 }
 
-// RulesOf makes rules of settings; what is not set has its default. An error
-// names the setting.
-func RulesOf(values map[string]string) (Rules, error) {
-	known := map[string]Setting{}
-	for _, s := range Settings() {
-		known[s.Name] = s
+// RulesOf builds rules from stored settings; what is not set has its default.
+// A setting that is unknown, malformed or contradicts the others is left out and
+// returned with the cause. It never affects the others: it may come from a newer
+// release, and falling back to all defaults could remove replicas.
+func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
+	r, ignored = Rules{}.WithDefaults(), map[string]error{}
+	for name := range values {
+		ignored[name] = errUnknown
 	}
-	r := Rules{}.WithDefaults()
-	for name, value := range values {
-		s, ok := known[name]
-		if !ok {
-			return r, fmt.Errorf("there is no setting %q", name)
-		}
-		if err := s.set(&r, value); err != nil {
-			return r, fmt.Errorf("%s: %w", name, err)
+	// A value may contradict only the default of a later setting, so rejected
+	// values are tried again until no more are accepted.
+	for accepted := true; accepted; {
+		accepted = false
+		for _, s := range Settings() {
+			if ignored[s.Name] == nil {
+				continue
+			}
+			next, err := s.apply(r, values[s.Name])
+			if err != nil {
+				ignored[s.Name] = err
+				continue
+			}
+			r, accepted = next, true
+			delete(ignored, s.Name)
 		}
 	}
-	return r, r.Validate()
+	return r, ignored
 }
 
-// set reads a value as Value writes it.
-func (s Setting) set(r *Rules, value string) (err error) {
-	switch v := s.field(r).(type) {
+// Change returns a copy of the stored settings with one of them changed; an empty
+// value removes it. Settings that are ignored already do not block a change.
+func Change(stored map[string]string, name, value string) (map[string]string, error) {
+	next := map[string]string{}
+	maps.Copy(next, stored)
+	if next[name] = value; value == "" {
+		delete(next, name)
+	}
+	s, known := Lookup(name)
+	switch {
+	case !known && value == "" && stored[name] != "":
+		return next, nil
+	case !known:
+		return nil, fmt.Errorf("there is no setting %q: `miructl config get` lists them", name)
+	case value == "":
+		value = s.Value(Rules{}.WithDefaults())
+	}
+	rules, _ := RulesOf(stored)
+	rules, err := s.apply(rules, value)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be %q: %w", name, value, err)
+	}
+	// Not part of Validate: an even number that is stored already stays in effect.
+	if n := rules.Replicas; name == ReplicasSetting && n%2 == 0 {
+		return nil, fmt.Errorf("%s cannot be %q: %s; give %d or %d", name, value, EvenReplicas(n), n-1, n+1)
+	}
+	return next, nil
+}
+
+// EvenReplicas explains what is wrong with an even number of replicas.
+func EvenReplicas(n int) string {
+	return fmt.Sprintf("a majority of %d is %d, so %d replicas survive no more failures than %d", n, n/2+1, n, n-1)
+}
+
+// Lookup finds a setting by its name.
+func Lookup(name string) (Setting, bool) {
+	for _, s := range Settings() {
+		if s.Name == name {
+			return s, true
+		}
+	}
+	return Setting{}, false
+}
+
+// apply parses a value as Value writes it and validates the resulting rules.
+func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
+	var hint string
+	switch v := s.field(&r).(type) {
 	case *int:
 		*v, err = strconv.Atoi(value)
+		hint = "a whole number"
 	case *float64:
 		*v, err = strconv.ParseFloat(value, 64)
+		hint = "a number"
 	case *time.Duration:
 		*v, err = time.ParseDuration(value)
+		hint = "a duration with its unit"
 	case *[]string:
 		*v = strings.FieldsFunc(value, func(c rune) bool { return c == ',' || c == ' ' })
 	case *string:
 		*v = value
 	}
-	return err
+	switch {
+	case err == nil:
+		return r, r.Validate()
+	case s.Name == ReplicasSetting:
+		return r, errors.New(replicasHint)
+	}
+	return r, fmt.Errorf("give %s, such as %s", hint, s.Value(Rules{}.WithDefaults()))
 }

@@ -1895,7 +1895,9 @@ func (x *SetConfigRequest) GetValue() string {
 }
 
 type SetConfigResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What changed and what follows from it, one sentence each.
+	Statement     []string `protobuf:"bytes,1,rep,name=statement,proto3" json:"statement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1928,6 +1930,13 @@ func (x *SetConfigResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SetConfigResponse.ProtoReflect.Descriptor instead.
 func (*SetConfigResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_admin_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SetConfigResponse) GetStatement() []string {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
 }
 
 // Steering is what a person asked of placement. It is kept in etcd.
@@ -2127,8 +2136,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x05about\x18\x04 \x01(\tR\x05about\"<\n" +
 	"\x10SetConfigRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x13\n" +
-	"\x11SetConfigResponse\"\xaf\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"1\n" +
+	"\x11SetConfigResponse\x12\x1c\n" +
+	"\tstatement\x18\x01 \x03(\tR\tstatement\"\xaf\x02\n" +
 	"\bSteering\x12A\n" +
 	"\bsettings\x18\x01 \x03(\v2%.miruvor.pd.v1.Steering.SettingsEntryR\bsettings\x12;\n" +
 	"\x06paused\x18\x02 \x03(\v2#.miruvor.pd.v1.Steering.PausedEntryR\x06paused\x12+\n" +

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -34,23 +36,38 @@ func newConfig(e *env) *cobra.Command {
 			})
 		},
 	}
-	var dry bool
+	return group("config", "Settings of the cluster that can change while it runs", get, newConfigSet(e))
+}
+
+func newConfigSet(e *env) *cobra.Command {
+	var dry, yes bool
 	set := &cobra.Command{
 		Use: "set NAME VALUE", Short: "Change a setting; an empty VALUE means the default", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &pdpb.SetConfigRequest{Name: args[0], Value: args[1]}
+			if n, _ := strconv.Atoi(req.Value); req.Name == "placement.replicas" && n == 1 && !dry && !yes {
+				if err := confirmRisk(cmd, "With one replica, the loss of any store loses its keys.", "keep one replica"); err != nil {
+					return err
+				}
+			}
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if dry {
-					return e.planSetting(ctx, cmd, pd, &pdpb.SetConfigRequest{Name: args[0], Value: args[1]})
+					return e.planSetting(ctx, cmd, pd, req)
 				}
-				if err := pd.Placement().SetConfig(ctx, args[0], args[1]); err != nil {
+				answer, err := pd.Placement().ChangeSetting(ctx, req)
+				if err != nil {
 					return e.explain(err)
 				}
-				return nil
+				if len(answer.Statement) == 0 { // an older placement driver
+					return e.showStatement(cmd, req.Name+" is now "+cmp.Or(req.Value, "its default"))
+				}
+				return e.showStatement(cmd, answer.Statement...)
 			})
 		},
 	}
 	set.Flags().BoolVar(&dry, "dry-run", false, "only show what would move, and the balance before and after")
-	return group("config", "Settings of the cluster that can change while it runs", get, set)
+	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1")
+	return set
 }
 
 // planSetting shows what would move under a setting.

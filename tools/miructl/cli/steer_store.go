@@ -101,7 +101,12 @@ func idOf(text, what string) (uint64, error) {
 
 // confirm has a person type what is about to happen.
 func confirm(cmd *cobra.Command, words string) error {
-	fmt.Fprintf(cmd.ErrOrStderr(), "This cannot be undone. Type %q to go on: ", words)
+	return confirmRisk(cmd, "This cannot be undone.", words)
+}
+
+// confirmRisk states a consequence, and goes on only if the user types the words.
+func confirmRisk(cmd *cobra.Command, consequence, words string) error {
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %q to go on: ", consequence, words)
 	typed, err := readLine(cmd.InOrStdin())
 	if err != nil || typed != words {
 		return misuse{fmt.Errorf("not confirmed, nothing was done; scripts say --yes")}
@@ -137,6 +142,12 @@ func (v statementView) show(out io.Writer) {
 	for _, s := range v.Statement {
 		fmt.Fprintln(out, s)
 	}
+}
+
+// showStatement confirms what a command did.
+func (e *env) showStatement(cmd *cobra.Command, lines ...string) error {
+	view := statementView{Statement: lines}
+	return e.show(cmd, view, view.show)
 }
 
 func getStore(e *env) *cobra.Command {

@@ -1,0 +1,71 @@
+package placement
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSettingsAreReadAndWrittenInTheSameWords(t *testing.T) {
+	values := map[string]string{}
+	for _, s := range Settings() {
+		values[s.Name] = s.Value(Rules{}.WithDefaults())
+	}
+	r, ignored := RulesOf(values)
+	if len(ignored) > 0 || !reflect.DeepEqual(r, Rules{}.WithDefaults()) {
+		t.Errorf("the defaults came back as %+v, %v", r, ignored)
+	}
+	r, ignored = RulesOf(map[string]string{"placement.replicas": "5", "store.down-after": "20s", "placement.labels": "dc, host"})
+	if len(ignored) > 0 || r.Replicas != 5 || r.DownAfter != 20*time.Second || !slices.Equal(r.Labels, []string{"dc", "host"}) {
+		t.Errorf("%+v, %v", r, ignored)
+	}
+}
+
+func TestABadStoredSettingDoesNotAffectTheOthers(t *testing.T) {
+	// The first duration contradicts the default of the second.
+	good := map[string]string{ReplicasSetting: "4", "store.disconnected-after": "10m", "store.down-after": "20m"}
+	want := Rules{Replicas: 4, DisconnectedAfter: 10 * time.Minute, DownAfter: 20 * time.Minute}.WithDefaults()
+	for _, s := range append(Settings(), Setting{Name: "of.a-newer-release"}) {
+		if good[s.Name] != "" {
+			continue
+		}
+		stored := maps.Clone(good)
+		stored[s.Name] = "a,b,c,d,e,f,g,h,i" // valid for no setting
+		if got, ignored := RulesOf(stored); !reflect.DeepEqual(got, want) || len(ignored) != 1 || ignored[s.Name] == nil {
+			t.Errorf("bad %s: rules %+v, ignored %v", s.Name, got, ignored)
+		}
+		if next, err := Change(stored, "store.down-after", "30m"); err != nil || next["store.down-after"] != "30m" || len(next) != len(stored) {
+			t.Errorf("changing another setting beside a bad %s: %v, %v", s.Name, next, err)
+		}
+		if next, err := Change(stored, s.Name, ""); err != nil || !maps.Equal(next, good) {
+			t.Errorf("removing a bad %s: %v, %v", s.Name, next, err)
+		}
+		if _, err := Change(good, s.Name, stored[s.Name]); err == nil || !strings.Contains(err.Error(), s.Name) || strings.Contains(err.Error(), "strconv") {
+			t.Errorf("setting a bad %s: %v", s.Name, err)
+		}
+	}
+}
+
+func TestARefusedChangeNamesTheRemedy(t *testing.T) {
+	stored := map[string]string{LabelsSetting: "dc", IsolationSetting: "dc"}
+	for _, c := range []struct{ name, value, want string }{
+		{ReplicasSetting, "2", "a majority of 2 is 2"},
+		{ReplicasSetting, "4", "give 3 or 5"},
+		{ReplicasSetting, "6", "give 5 or 7"},
+		{ReplicasSetting, "0", "give an odd number from 1 to 7"},
+		{ReplicasSetting, "8", "give an odd number from 1 to 7"},
+		{ReplicasSetting, "three", "give an odd number from 1 to 7"},
+		{"store.down-after", "20", "give a duration with its unit, such as 5m"},
+		{"store.down-after", "3s", "longer than store.disconnected-after (5s)"},
+		{LabelsSetting, "zone", `placement.isolation "dc" must be one of`},
+		{LabelsSetting, "", `placement.isolation "dc" must be one of`},
+		{"placement.replica", "", "there is no setting"},
+	} {
+		if _, err := Change(stored, c.name, c.value); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s=%s: got %v, want %q", c.name, c.value, err, c.want)
+		}
+	}
+}

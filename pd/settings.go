@@ -1,0 +1,157 @@
+package pd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/pd/placement"
+	"github.com/miruvor/miruvor/pd/schedule"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// GetConfig implements pdpb.PlacementServer.
+func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
+	resp := &pdpb.GetConfigResponse{}
+	err := a.do(ctx, func(k *keeper) error {
+		for _, s := range placement.Settings() {
+			resp.Settings = append(resp.Settings, &pdpb.Setting{
+				Name: s.Name, About: s.About,
+				Value:        s.Value(k.placing.rules),
+				DefaultValue: s.Value(placement.Rules{}.WithDefaults()),
+			})
+		}
+		return nil
+	})
+	return resp, err
+}
+
+// SetConfig implements pdpb.PlacementServer.
+func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
+	resp := &pdpb.SetConfigResponse{}
+	err := a.do(ctx, func(k *keeper) error {
+		before := k.placing.rules
+		err := k.resteer(ctx, func(s *pdpb.Steering) (err error) {
+			if s.Settings, err = placement.Change(s.Settings, req.Name, req.Value); err != nil {
+				return meta.Refuse("%v", err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		k.log.Info("a setting of placement changed", "name", req.Name, "value", req.Value)
+		resp.Statement = k.describeChange(req.Name, before)
+		return nil
+	})
+	return resp, err
+}
+
+// describeChange confirms a changed setting and says if shards now survive less.
+func (k *keeper) describeChange(name string, before placement.Rules) []string {
+	s, known := placement.Lookup(name)
+	if !known {
+		return []string{name + " is removed"}
+	}
+	after := k.placing.rules
+	lines := []string{fmt.Sprintf("%s is now %s (was %s)", name, cmp.Or(s.Value(after), "empty"), cmp.Or(s.Value(before), "empty"))}
+	if after.Replicas < before.Replicas {
+		lines = append(lines, survival(after.Replicas))
+	}
+	if before.Isolation != "" && after.Isolation != before.Isolation {
+		lines = append(lines, "replicas of a shard are no longer required to differ in "+before.Isolation)
+	}
+	return lines
+}
+
+// survival says how many failed stores a shard with that many voters tolerates.
+func survival(voters int) string {
+	replicas := english.Plural(voters, "replica", "")
+	if voters < 3 {
+		return "a shard with " + replicas + " is unavailable as soon as one store fails"
+	}
+	return "a shard with " + replicas + " survives the failure of " + english.Plural((voters-1)/2, "store", "")
+}
+
+// supposing is what the schedulers would look at if a setting had changed. None
+// is paused, for a pause ends; only what a person asked of single shards is left
+// out, which no setting moves.
+func (k *keeper) supposing(req *pdpb.SetConfigRequest) (schedule.Input, error) {
+	in := k.input()
+	in.Paused = func(name string) bool { return name == "admin" }
+	settings, err := placement.Change(k.placing.steering.GetSettings(), req.Name, req.Value)
+	if err != nil {
+		return in, meta.Refuse("%v", err)
+	}
+	in.Rules, _ = placement.RulesOf(settings)
+	k.see(func(v *cluster.View) { // which stores count as lost follows from settings too
+		k.heed(v, settings)
+		in.Picture = v.Picture(in.Picture.At)
+		k.heed(v, k.placing.steering.GetSettings())
+	})
+	return in, nil
+}
+
+// steer puts the settings, pauses and requests that etcd holds into effect.
+func (k *keeper) steer(s meta.Steering) {
+	rules, ignored := placement.RulesOf(s.Settings)
+	for name, cause := range ignored {
+		if k.placing.ignored[name] == nil {
+			k.log.Warn("a stored setting is ignored", "name", name, "value", s.Settings[name], "cause", cause)
+		}
+	}
+	k.placing.steering, k.placing.rules, k.placing.ignored = s, rules, ignored
+	k.see(func(v *cluster.View) { k.heed(v, s.Settings) })
+}
+
+// heed has the view judge stores and shards by the settings.
+func (k *keeper) heed(v *cluster.View, settings map[string]string) {
+	rules, ignored := placement.RulesOf(settings)
+	isSet := func(name string) bool { return settings[name] != "" && ignored[name] == nil }
+	timing := k.timing
+	if isSet("store.disconnected-after") {
+		timing.Disconnected = rules.DisconnectedAfter
+	}
+	replicas := 0
+	if isSet(placement.ReplicasSetting) {
+		replicas = rules.Replicas
+	}
+	v.SetTiming(timing)
+	v.SetDownAfter(rules.DownAfter)
+	v.SetReplicas(replicas)
+}
+
+// settingFindings reports stored settings that are ignored, unsafe or out of reach.
+func (k *keeper) settingFindings() []cluster.Finding {
+	var found []cluster.Finding
+	stored, ignored := k.placing.steering.GetSettings(), k.placing.ignored
+	for _, name := range slices.Sorted(maps.Keys(ignored)) {
+		found = append(found, cluster.Finding{
+			What: fmt.Sprintf("the setting %s=%s is ignored (%v)", name, stored[name], ignored[name]),
+			Todo: fmt.Sprintf("upgrade this placement driver if a newer one stored it, or remove it: `miructl config set %s ''`", name),
+		})
+	}
+	if stored[placement.ReplicasSetting] == "" || ignored[placement.ReplicasSetting] != nil {
+		return found
+	}
+	n := k.placing.rules.Replicas
+	if n%2 == 0 {
+		found = append(found, cluster.Finding{
+			What: fmt.Sprintf("placement.replicas is %d: %s", n, placement.EvenReplicas(n)),
+			Todo: fmt.Sprintf("set an odd number, such as `miructl config set placement.replicas %d`", n+1),
+		})
+	}
+	if hosts := k.placing.picture.Hosts(); hosts < n {
+		found = append(found, cluster.Finding{
+			What: fmt.Sprintf("placement.replicas is %d, and only %s can hold a replica", n, english.Plural(hosts, "store", "")),
+			Todo: "add a store, or lower it (miructl config set placement.replicas)",
+		})
+	}
+	return found
+}
