@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"os"
 	"path/filepath"
@@ -34,6 +33,9 @@ type Options struct {
 	Patience time.Duration
 	// PartBytes closes a part. Default 256 MiB.
 	PartBytes int64
+
+	// space is diskSpace, except in tests.
+	space func(dir string) (free, total uint64)
 }
 
 func (o Options) withDefaults() Options {
@@ -43,10 +45,13 @@ func (o Options) withDefaults() Options {
 	if o.PartBytes <= 0 {
 		o.PartBytes = 256 << 20
 	}
+	if o.space == nil {
+		o.space = diskSpace
+	}
 	return o
 }
 
-// Create writes every key to a directory that is new or empty. What it wrote is
+// Create writes every key to a directory that holds no backup. What it wrote is
 // removed if it fails, as far as the machine lives on.
 //
 // A page of a scan shows one moment of each shard, and the pages follow each
@@ -57,7 +62,7 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 	o = o.withDefaults()
 	made, err := prepare(dir)
 	if err != nil {
-		return Manifest{}, err
+		return Manifest{}, explainFull(dir, err)
 	}
 	began := time.Now()
 	c := &creation{dir: dir, options: o, pace: newPace(o.Rate), done: done, manifest: Manifest{
@@ -66,6 +71,7 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 	defer func() {
 		if err != nil {
 			c.undo(made)
+			err = explainFull(dir, err)
 		}
 	}()
 	if err := c.scan(ctx, from); err != nil {
@@ -84,28 +90,6 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 	return c.manifest, syncDir(filepath.Dir(filepath.Clean(dir)))
 }
 
-// prepare makes the directory, or finds it empty.
-func prepare(dir string) (made bool, err error) {
-	err = os.Mkdir(dir, 0o700)
-	if err == nil {
-		return true, nil
-	}
-	if !errors.Is(err, fs.ErrExist) {
-		return false, err
-	}
-	inside, err := os.ReadDir(dir)
-	if err != nil {
-		return false, err
-	}
-	if len(inside) == 0 {
-		return false, nil
-	}
-	if _, err := os.Stat(filepath.Join(dir, manifestName)); err == nil {
-		return false, fmt.Errorf("%s holds a backup already: choose another directory", dir)
-	}
-	return false, fmt.Errorf("%s is not empty and holds no complete backup: choose another directory, or remove what is in it", dir)
-}
-
 // creation is a backup that is being written.
 type creation struct {
 	dir      string
@@ -115,6 +99,8 @@ type creation struct {
 	manifest Manifest
 	part     *part // nil between parts
 	parts    int
+	// checkAt is the count of bytes read at which the free space is checked next.
+	checkAt int64
 }
 
 // scan reads on behind the last key when what fails may pass: other leaders,
@@ -133,6 +119,9 @@ func (c *creation) scan(ctx context.Context, from Source) error {
 		if c.done.Records.Load() > before {
 			since = time.Now()
 			pauses.Reset()
+		}
+		if isFull(err) {
+			return err
 		}
 		if !bulk.Passes(err) || time.Since(since) > c.options.Patience {
 			return fmt.Errorf("behind key %q: %w", r.Start, err)
@@ -165,6 +154,9 @@ func (c *creation) take(ctx context.Context, record client.Record) error {
 		c.manifest.Expiring++
 	}
 	if err := c.pace.wait(ctx, sizeOf(r)); err != nil {
+		return err
+	}
+	if err := c.checkSpace(); err != nil {
 		return err
 	}
 	if c.part == nil {

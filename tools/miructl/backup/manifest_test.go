@@ -65,7 +65,7 @@ func TestADirectoryWithoutAManifestIsNoBackup(t *testing.T) {
 func TestNothingIsWrittenOverWhatIsThere(t *testing.T) {
 	dir, _ := kept(t, thousand()[:1])
 	other := t.TempDir()
-	if err := os.WriteFile(filepath.Join(other, "letter"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(other, partName(0)), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, d := range []string{dir, other} {

@@ -80,6 +80,8 @@ type Restored struct {
 	Existing int64 `json:"existing"`
 	// Expired is how many had gone by now, by the clock of this machine.
 	Expired int64 `json:"expired"`
+	// Unknown is how many may or may not be written. It is 0 unless Restore fails.
+	Unknown int64 `json:"-"`
 }
 
 // Restore writes what a backup holds to a cluster, which may have any number of
@@ -120,12 +122,12 @@ type restoration struct {
 	options RestoreOptions
 	done    *bulk.Progress
 
-	written, existing, expired atomic.Int64
-	conflict                   atomic.Pointer[[]byte] // a key that the cluster holds
+	written, existing, expired, unknown atomic.Int64
+	conflict                            atomic.Pointer[[]byte] // a key that the cluster holds
 }
 
 func (r *restoration) counted() Restored {
-	return Restored{Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load()}
+	return Restored{Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), Unknown: r.unknown.Load()}
 }
 
 // reset forgets what the survey counted.

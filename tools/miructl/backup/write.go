@@ -28,10 +28,16 @@ func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	for i, record := range batch {
 		left[i].Record = record
 	}
-	return r.patiently(ctx, func(ctx context.Context) (err error) {
+	err := r.patiently(ctx, func(ctx context.Context) (err error) {
 		left, err = r.attempt(ctx, left)
 		return err
 	})
+	for _, p := range left {
+		if p.open {
+			r.unknown.Add(1)
+		}
+	}
+	return err
 }
 
 // attempt sends what is left once. It returns what is still left, and the first
@@ -55,7 +61,7 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 		}
 		if err != nil {
 			// A refusal leaves open what was open before.
-			p.open = p.open || !errors.Is(err, client.ErrRefused)
+			p.open = p.open || !errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict)
 			left = append(left, p)
 			first = worse(first, fmt.Errorf("write key %q: %w", p.Key, err))
 			continue
