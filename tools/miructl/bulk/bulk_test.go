@@ -221,7 +221,9 @@ func (c *cluster) verify(file string) ([]bulk.Difference, error) {
 	return bulk.Verify(context.Background(), c, reader(file), bulk.Options{}, new(bulk.Progress))
 }
 
-func reader(file string) *kvtext.Reader { return kvtext.NewReader(strings.NewReader(file)) }
+func reader(file string) *kvtext.Reader {
+	return kvtext.NewReader(strings.NewReader(file), kvtext.Options{})
+}
 
 // records writes n lines that go round the keys.
 func records(n, keys int) string {

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -60,38 +60,81 @@ const (
 	laneDepth = 16
 	// waitingBytes bounds the records in all lanes together.
 	waitingBytes = 64 << 20
+	// gracePeriod is how long an interrupted load waits for the writes in flight.
+	// Cancelling them at once would leave all their outcomes unknown.
+	gracePeriod = 2 * time.Second
 )
+
+// Stopped is the error of a load that ended early.
+type Stopped struct {
+	// Line is where to resume: all records before it are written. Some after it
+	// may be written too.
+	Line int
+	// Unknown is how many records may or may not be written. Progress.Records
+	// counts exactly those that surely are.
+	Unknown int
+	// Err is why the record of Line was not written.
+	Err error
+}
+
+// Error implements error.
+func (s *Stopped) Error() string { return s.Err.Error() }
+
+// Unwrap returns the cause.
+func (s *Stopped) Unwrap() error { return s.Err }
 
 // Load writes every record. An unknown outcome is tried again: putting the
 // same value twice is putting it once, as long as nobody else writes the key.
-// The first error that does not pass ends the run, and names the line.
+//
+// Every error is a *Stopped. After a line fails, the lines before it are still
+// written. When ctx ends, no further write starts.
 func Load(ctx context.Context, to Writer, from *kvtext.Reader, o Options, done *Progress) error {
-	o = o.withDefaults()
-	group, ctx := errgroup.WithContext(ctx)
-	room := semaphore.NewWeighted(waitingBytes)
-	lanes := make([]chan numbered, o.Inflight)
+	l := &load{to: to, options: o.withDefaults(), done: done, room: semaphore.NewWeighted(waitingBytes)}
+	calls, cancel := withGrace(ctx)
+	defer cancel()
+	var writers sync.WaitGroup
+	lanes := make([]chan numbered, l.options.Inflight)
 	for i := range lanes {
-		lane := make(chan numbered, laneDepth)
-		lanes[i] = lane
-		group.Go(func() error {
-			for r := range lane {
-				if err := put(ctx, to, r, o, done); err != nil {
-					return err
+		lanes[i] = make(chan numbered, laneDepth)
+		writers.Go(func() {
+			for r := range lanes[i] {
+				if !l.stoppedBefore(r.line) {
+					l.put(ctx, calls, r)
 				}
-				room.Release(r.size())
+				l.room.Release(r.size())
 			}
-			return nil
 		})
 	}
-	group.Go(func() error {
-		defer func() {
-			for _, lane := range lanes {
-				close(lane)
-			}
-		}()
-		return deal(ctx, from, lanes, room, done)
-	})
-	return group.Wait()
+	l.deal(ctx, from, lanes)
+	for _, lane := range lanes {
+		close(lane)
+	}
+	writers.Wait()
+	if l.stopped.Err != nil {
+		return &l.stopped
+	}
+	return nil
+}
+
+// withGrace returns a context that ends gracePeriod after ctx.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(gracePeriod, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
+// load is what the lanes of one Load share.
+type load struct {
+	to      Writer
+	options Options
+	done    *Progress
+	room    *semaphore.Weighted
+
+	mu      sync.Mutex
+	stopped Stopped // holds the lowest line that failed
 }
 
 // numbered is a record and its line.
@@ -102,50 +145,70 @@ type numbered struct {
 
 func (r numbered) size() int64 { return int64(len(r.Key) + len(r.Value)) }
 
-// deal hands the records to the lanes, all of one key to the same.
-func deal(ctx context.Context, from *kvtext.Reader, lanes []chan numbered, room *semaphore.Weighted, done *Progress) error {
+// deal hands the records to the lanes, all of one key to the same. The lanes
+// keep receiving after a failure, so a send always ends.
+func (l *load) deal(ctx context.Context, from *kvtext.Reader, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
-	for {
+	for !l.stoppedBefore(from.Line() + 1) {
 		record, err := from.Next()
 		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
+			return
 		}
 		r := numbered{record, from.Line()}
-		if err := room.Acquire(ctx, r.size()); err != nil {
-			return err
+		if err == nil {
+			err = l.room.Acquire(ctx, r.size())
 		}
-		lane := lanes[maphash.Bytes(seed, record.Key)%uint64(len(lanes))]
-		select {
-		case lane <- r:
-			done.Bytes.Store(from.Bytes())
-		case <-ctx.Done():
-			return ctx.Err()
+		if err != nil {
+			l.fail(r.line, false, err)
+			return
 		}
+		lanes[maphash.Bytes(seed, record.Key)%uint64(len(lanes))] <- r
+		l.done.Bytes.Store(from.Bytes())
 	}
 }
 
-func put(ctx context.Context, to Writer, r numbered, o Options, done *Progress) error {
-	attempts := 0
+// put starts attempts until ctx ends. An attempt runs until calls ends.
+func (l *load) put(ctx, calls context.Context, r numbered) {
+	attempts, unknown := 0, false
 	_, err := backoff.Retry(ctx, func() (client.Write, error) {
-		if attempts++; attempts > 1 {
-			done.Retries.Add(1)
+		if ctx.Err() != nil {
+			return client.Write{}, backoff.Permanent(context.Cause(ctx))
 		}
-		ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+		if attempts++; attempts > 1 {
+			l.done.Retries.Add(1)
+		}
+		call, cancel := context.WithTimeout(calls, l.options.Timeout)
 		defer cancel()
-		w, err := to.Put(ctx, r.Key, r.Value)
+		w, err := l.to.Put(call, r.Key, r.Value)
+		// A refusal does not undo an earlier attempt.
+		unknown = unknown || !errors.Is(err, client.ErrRefused)
 		if err != nil && !Passes(err) {
 			return w, backoff.Permanent(err)
 		}
 		return w, err
-	}, retries(o)...)
+	}, retries(l.options)...)
 	if err != nil {
-		return fmt.Errorf("line %d, key %s: %w", r.line, kvtext.Escape(r.Key), err)
+		l.fail(r.line, unknown, fmt.Errorf("line %d, key %.80s: %w", r.line, kvtext.Escape(r.Key), err))
+		return
 	}
-	done.Records.Add(1)
-	return nil
+	l.done.Records.Add(1)
+}
+
+func (l *load) fail(line int, unknown bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if unknown {
+		l.stopped.Unknown++
+	}
+	if l.stopped.Err == nil || line < l.stopped.Line {
+		l.stopped.Line, l.stopped.Err = line, err
+	}
+}
+
+func (l *load) stoppedBefore(line int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stopped.Err != nil && l.stopped.Line < line
 }
 
 func retries(o Options) []backoff.RetryOption {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
@@ -26,8 +27,8 @@ func newBackupCreate(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create DIR",
 		Short: "Write all keys to a directory",
-		Long: `Write all keys, with their values and expiries, to a directory that is new or
-empty. The cluster is read and written meanwhile: each record is one that its key
+		Long: `Write all keys, with their values and expiries, to a directory that holds no
+backup. The cluster is read and written meanwhile: each record is one that its key
 had between the beginning and the end, and there is no moment of which the whole
 is an image. What fails or is interrupted leaves nothing.`,
 		Args: cobra.ExactArgs(1),
@@ -116,7 +117,7 @@ func (v createdView) show(out io.Writer) {
 	fmt.Fprintf(out, "%s: %s, %s in %s of %s; %.1f s (%s/s)", v.Dir, count(int(v.Keys), "key"), bytesText(uint64(v.Bytes)),
 		count(v.Files, "file"), bytesText(uint64(v.Stored)), v.Seconds, perSecond(v.Bytes, v.Seconds))
 	if v.Retries > 0 {
-		fmt.Fprintf(out, ", %d attempts after the first", v.Retries)
+		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}
 	fmt.Fprintln(out)
 }

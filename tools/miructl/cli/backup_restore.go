@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -62,11 +63,16 @@ func (e *env) restoreBackup(ctx context.Context, cmd *cobra.Command, kv *client.
 	finish := draw(cmd.ErrOrStderr(), m.Bytes*o.Passes(), p.Bytes.Load)
 	restored, err := backup.Restore(ctx, backup.To(kv), dir, m, o, &p)
 	finish()
-	if err != nil && restored.Written == 0 {
+	if err != nil && restored.Written+restored.Unknown == 0 {
 		return damaged(err)
 	}
 	if err != nil {
-		return damaged(fmt.Errorf("stopped after %s written: %w", count(int(restored.Written), "key"), err))
+		resume := backup.Skip // Fail would meet the keys of this run
+		if o.Existing == backup.Overwrite {
+			resume = backup.Overwrite
+		}
+		err = fmt.Errorf("stopped after %s written: %w\nResume with --merge --existing %s.", plural.Of(restored.Written, "key"), err, resume)
+		return withUnknown(damaged(err), restored.Unknown)
 	}
 	view := restoredView{Dir: dir, DryRun: o.DryRun, Restored: restored, Retries: p.Retries.Load(), Seconds: time.Since(begin).Seconds()}
 	return e.show(cmd, view, view.show)
@@ -87,7 +93,7 @@ func (v restoredView) show(out io.Writer) {
 	}
 	fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, count(int(v.Written), "key"), written, v.Existing, v.Expired, v.Seconds)
 	if v.Retries > 0 {
-		fmt.Fprintf(out, ", %d attempts after the first", v.Retries)
+		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}
 	fmt.Fprintln(out)
 }

@@ -3,7 +3,9 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -31,6 +33,18 @@ type unreachable struct{ error }
 
 func (u unreachable) Unwrap() error { return u.error }
 
+// uncertain ends a run of many writes of which some have an unknown outcome,
+// whatever error stopped it.
+type uncertain struct{ error }
+
+// withUnknown adds to an error how many writes have an unknown outcome.
+func withUnknown(err error, writes int64) error {
+	if writes == 0 {
+		return err
+	}
+	return uncertain{fmt.Errorf("%w\nThe outcome of %s is unknown.", err, plural.Of(writes, "further write"))}
+}
+
 // silentError ends with a code alone: the output has said everything.
 type silentError struct{ error }
 
@@ -43,6 +57,8 @@ func codeOf(ctx context.Context, err error) int {
 	switch {
 	case ctx.Err() != nil:
 		return codeInterrupted
+	case errors.As(err, new(uncertain)):
+		return codeUnknown
 	case errors.As(err, &wrong):
 		return codeUsage
 	case errors.As(err, &no):

@@ -27,19 +27,25 @@ type recordView struct {
 	Key     string `json:"key"`
 	Value   string `json:"value"`
 	Version uint64 `json:"version"`
+	// VersionText is for readers whose numbers are exact only up to 2^53.
+	VersionText uint64 `json:"version_text,string"`
 }
 
 func viewRecord(r client.Record) recordView {
-	return recordView{kvtext.Escape(r.Key), kvtext.Escape(r.Value), r.Version}
+	return recordView{kvtext.Escape(r.Key), kvtext.Escape(r.Value), r.Version, r.Version}
 }
 
 func newKVGet(e *env) *cobra.Command {
-	return &cobra.Command{
+	var raw bool
+	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long:  "Print the value of a key, as it is, and a newline. Exit code 6: there is no such key.",
+		Long:  "Print the value of a key, as it is, and a newline unless --raw is given.\nExit code 6: there is no such key.",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if raw && e.output != outputTable {
+				return misuse{fmt.Errorf("--raw prints the value alone: leave out -o %s", e.output)}
+			}
 			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				record, found, err := kv.Get(ctx, []byte(args[0]))
 				if err != nil {
@@ -48,6 +54,10 @@ func newKVGet(e *env) *cobra.Command {
 				if !found {
 					return negative{fmt.Errorf("there is no key %s", kvtext.Escape([]byte(args[0])))}
 				}
+				if raw {
+					_, err := cmd.OutOrStdout().Write(record.Value)
+					return err
+				}
 				record.Key = []byte(args[0])
 				return e.show(cmd, viewRecord(record), func(out io.Writer) {
 					fmt.Fprintf(out, "%s\n", record.Value)
@@ -55,25 +65,30 @@ func newKVGet(e *env) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&raw, "raw", false, "print the bytes of the value and no newline")
+	return cmd
 }
 
 type writeView struct {
-	Applied  bool        `json:"applied"`
-	Version  uint64      `json:"version,omitempty"`
-	Existed  *bool       `json:"existed,omitempty"`
-	Previous *recordView `json:"previous,omitempty"`
+	Applied     bool        `json:"applied"`
+	Version     uint64      `json:"version,omitempty"`
+	VersionText uint64      `json:"version_text,string,omitempty"`
+	Existed     *bool       `json:"existed,omitempty"`
+	Previous    *recordView `json:"previous,omitempty"`
 }
 
 func newKVPut(e *env) *cobra.Command {
-	var absent bool
+	var absent, literal bool
 	var version uint64
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Write a key",
-		Long:  "Write a key. VALUE - reads the value from standard input. Exit code 6: the condition does not hold.",
-		Args:  cobra.ExactArgs(2),
+		Long: `Write a key. VALUE - reads the value from standard input. Other arguments that
+begin with a dash must follow --, as in: miructl kv put -- temperature -5
+Exit code 6: the condition does not hold.`,
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			value, err := valueOf(cmd, args[1])
+			value, err := valueOf(cmd, args[1], args[1] == "-" && !literal)
 			if err != nil {
 				return err
 			}
@@ -89,11 +104,12 @@ func newKVPut(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				view := writeView{Applied: w.Applied, Version: w.Version, Previous: viewPrevious(w)}
+				view := writeView{Applied: w.Applied, Version: w.Version, VersionText: w.Version, Previous: viewPrevious(w)}
 				return e.showWrite(cmd, view, fmt.Sprintf("written, version %d", w.Version))
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&literal, "literal", false, "VALUE - is a dash, not standard input")
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "only if the key does not exist")
 	cmd.Flags().Uint64Var(&version, "if-version", 0, "only if the record has this version")
 	cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
@@ -101,34 +117,41 @@ func newKVPut(e *env) *cobra.Command {
 }
 
 func newKVCas(e *env) *cobra.Command {
-	return &cobra.Command{
+	var stdin bool
+	cmd := &cobra.Command{
 		Use:   "cas KEY OLD NEW",
 		Short: "Write a key if it holds a value",
 		Long: `Write NEW if the key holds OLD, all in one step. kv put has other conditions.
 Exit code 6: it holds another value, or there is no such key.`,
 		Args: cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if stdin && args[2] != "-" {
+				return misuse{errors.New("--stdin reads NEW from standard input: give - in its place")}
+			}
+			value, err := valueOf(cmd, args[2], stdin)
+			if err != nil {
+				return err
+			}
 			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				w, err := kv.Put(ctx, []byte(args[0]), []byte(args[2]), client.IfValue([]byte(args[1])))
+				w, err := kv.Put(ctx, []byte(args[0]), value, client.IfValue([]byte(args[1])))
 				if err != nil {
 					return err
 				}
-				view := writeView{Applied: w.Applied, Version: w.Version, Previous: viewPrevious(w)}
+				view := writeView{Applied: w.Applied, Version: w.Version, VersionText: w.Version, Previous: viewPrevious(w)}
 				return e.showWrite(cmd, view, fmt.Sprintf("written, version %d", w.Version))
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&stdin, "stdin", false, "NEW - is standard input, not a dash")
+	return cmd
 }
 
-func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
-	if arg != "-" {
-		return []byte(arg), nil
+// valueOf returns the value of a write: the argument, or standard input.
+func valueOf(cmd *cobra.Command, arg string, stdin bool) ([]byte, error) {
+	if stdin {
+		return readValue(cmd)
 	}
-	value, err := io.ReadAll(cmd.InOrStdin())
-	if err != nil {
-		return nil, fmt.Errorf("read the value from standard input: %w", err)
-	}
-	return value, nil
+	return []byte(arg), nil
 }
 
 func newKVDel(e *env) *cobra.Command {

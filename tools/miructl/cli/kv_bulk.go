@@ -7,11 +7,13 @@ import (
 	"io"
 	"os"
 	"time"
+	"unicode/utf8"
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
@@ -19,27 +21,33 @@ import (
 
 func newKVLoad(e *env) *cobra.Command {
 	var o bulk.Options
+	var text kvtext.Options
 	cmd := &cobra.Command{
 		Use:   "load FILE",
 		Short: "Write every record of a file",
 		Long: `Write every record of a file, one "key<TAB>value" per line, with \t, \n, \\ and
 \xNN for bytes that would not fit a line. FILE - is standard input. Of a key
 that stands there several times the last line wins. Writes whose outcome is
-unknown are tried again: nobody else should write these keys meanwhile.`,
+unknown are tried again: nobody else should write these keys meanwhile.
+
+The file may be UTF-8 or UTF-16 with a byte order mark, with Unix or Windows
+line ends. It is checked before the first write, unless it is a pipe. A load
+that ends early names the line to resume from.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.timeout
-			return e.bulk(cmd, args[0], func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
+			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
 				return bulkView{}, bulk.Load(ctx, kv, file, o, p)
 			})
 		},
 	}
-	addBulkFlags(cmd, &o)
+	addBulkFlags(cmd, &o, &text)
 	return cmd
 }
 
 func newKVVerify(e *env) *cobra.Command {
 	var o bulk.Options
+	var text kvtext.Options
 	var most int
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
@@ -50,18 +58,21 @@ in the file are not looked at.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.timeout
-			return e.bulk(cmd, args[0], func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
+			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
 				found, err := bulk.Verify(ctx, kv, file, o, p)
 				return viewDifferences(found, most), err
 			})
 		},
 	}
-	addBulkFlags(cmd, &o)
+	addBulkFlags(cmd, &o, &text)
 	cmd.Flags().IntVar(&most, "show", 10, "differences to print")
 	return cmd
 }
 
-func addBulkFlags(cmd *cobra.Command, o *bulk.Options) {
+func addBulkFlags(cmd *cobra.Command, o *bulk.Options, text *kvtext.Options) {
+	cmd.Flags().StringVar((*string)(&text.Format), "format", string(kvtext.Auto),
+		"auto, escaped (as kv scan prints), tsv (a spreadsheet's export), keys (one per line) or bytes (escaped, not text)")
+	cmd.Flags().IntVar(&text.FromLine, "from-line", 1, "the first line to read: skips a header, or resumes a load")
 	cmd.Flags().IntVar(&o.Inflight, "inflight", 256, "calls under way at a time")
 	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to try again with one record before giving up")
 }
@@ -86,22 +97,25 @@ type differenceView struct {
 type bulkRun func(context.Context, *client.Client, *kvtext.Reader, *bulk.Progress) (bulkView, error)
 
 // bulk runs over the records of a file and says how it went.
-func (e *env) bulk(cmd *cobra.Command, path string, run bulkRun) error {
-	file, size, err := open(cmd, path)
+func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bulkRun) error {
+	if err := text.Validate(); err != nil {
+		return misuse{err}
+	}
+	file, err := openRecords(cmd, path, text)
 	if err != nil {
 		return err
 	}
-	defer file.Close()
+	defer file.close()
 	return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 		var p bulk.Progress
 		begin := time.Now()
-		finish := draw(cmd.ErrOrStderr(), size, p.Bytes.Load)
-		view, err := run(ctx, kv, kvtext.NewReader(file), &p)
+		finish := draw(cmd.ErrOrStderr(), file.size, p.Bytes.Load)
+		view, err := run(ctx, kv, file.records, &p)
 		finish()
 		view.Records, view.Bytes, view.Retries = p.Records.Load(), p.Bytes.Load(), p.Retries.Load()
 		view.Seconds = time.Since(begin).Seconds()
 		if err != nil {
-			return fmt.Errorf("stopped after %s: %w", count(int(view.Records), "record"), err)
+			return explainStop(view.Records, err)
 		}
 		if err := e.show(cmd, view, view.show); err != nil {
 			return err
@@ -113,19 +127,15 @@ func (e *env) bulk(cmd *cobra.Command, path string, run bulkRun) error {
 	})
 }
 
-// open returns the file and its size, -1 if that is not known.
-func open(cmd *cobra.Command, path string) (io.ReadCloser, int64, error) {
-	if path == "-" {
-		return io.NopCloser(cmd.InOrStdin()), -1, nil
+// explainStop says what a run that ended early has done, and how to resume a load.
+func explainStop(records int64, err error) error {
+	err = fmt.Errorf("stopped after %s: %w", plural.Of(records, "record"), err)
+	var stopped *bulk.Stopped
+	if !errors.As(err, &stopped) {
+		return err
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-		return f, info.Size(), nil
-	}
-	return f, -1, nil
+	err = fmt.Errorf("%w\nAll records before line %d are written: resume with --from-line %d.", err, stopped.Line, stopped.Line)
+	return withUnknown(err, int64(stopped.Unknown))
 }
 
 // inKeys has a bar count keys, not bytes.
@@ -198,7 +208,7 @@ func (v bulkView) show(out io.Writer) {
 	fmt.Fprintf(out, "%s, %s in %.1f s (%.0f per second)", count(int(v.Records), "record"), bytesText(uint64(v.Bytes)),
 		v.Seconds, float64(v.Records)/max(v.Seconds, 0.001))
 	if v.Retries > 0 {
-		fmt.Fprintf(out, ", %d calls tried again", v.Retries)
+		fmt.Fprintf(out, ", %s tried again", plural.Of(v.Retries, "call"))
 	}
 	fmt.Fprintln(out)
 }
@@ -206,8 +216,9 @@ func (v bulkView) show(out io.Writer) {
 // shorten keeps a long value from filling the screen.
 func shorten(text string) string {
 	const most = 80
-	if len(text) <= most {
+	length := utf8.RuneCountInString(text)
+	if length <= most {
 		return text
 	}
-	return fmt.Sprintf("%s... (%d characters)", text[:most], len(text))
+	return fmt.Sprintf("%.*s... (%d characters)", most, text, length)
 }

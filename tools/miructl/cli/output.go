@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -36,7 +38,7 @@ func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) erro
 }
 
 // writeYAML goes through JSON, so that a view needs one set of names. JSON is
-// YAML in flow style; block style and plain strings are what people read.
+// YAML in flow style; block style is what people read.
 func writeYAML(out io.Writer, view any) error {
 	text, err := json.Marshal(view)
 	if err != nil {
@@ -46,7 +48,7 @@ func writeYAML(out io.Writer, view any) error {
 	if err := yaml.Unmarshal(text, &document); err != nil {
 		return err
 	}
-	plain(&document)
+	toBlockStyle(&document)
 	encoder := yaml.NewEncoder(out)
 	encoder.SetIndent(2)
 	if err := encoder.Encode(&document); err != nil {
@@ -55,10 +57,25 @@ func writeYAML(out io.Writer, view any) error {
 	return encoder.Close()
 }
 
-func plain(n *yaml.Node) {
-	n.Style = 0
-	for _, child := range n.Content {
-		plain(child)
+var (
+	// fieldName matches keys that need no quotes, unless they are a yamlKeyword.
+	fieldName   = regexp.MustCompile(`^[a-z][a-z0-9_]*$`)
+	yamlKeyword = regexp.MustCompile(`^(y|n|yes|no|on|off|true|false|null)$`)
+)
+
+// toBlockStyle keeps the quotes of string values and the digits of numbers, so
+// that readers of YAML 1.1 and 1.2 get the types and values of the JSON.
+func toBlockStyle(n *yaml.Node) {
+	n.Style &^= yaml.FlowStyle
+	if n.Tag == "!!float" && !strings.Contains(n.Value, ".") {
+		n.Value = strings.Replace(n.Value, "e", ".0e", 1) // 1e-7 is a string in YAML 1.1
+	}
+	for i, child := range n.Content {
+		isKey := n.Kind == yaml.MappingNode && i%2 == 0
+		if isKey && fieldName.MatchString(child.Value) && !yamlKeyword.MatchString(child.Value) {
+			child.Style = 0
+		}
+		toBlockStyle(child)
 	}
 }
 

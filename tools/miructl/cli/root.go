@@ -25,7 +25,8 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)
-	err := root.ExecuteContext(ctx)
+	root.SetContext(ctx)
+	cmd, err := execute(root)
 	if err == nil {
 		return codeOK
 	}
@@ -34,6 +35,9 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 		fmt.Fprintf(errOut, "miructl: %v\n", err)
 	}
 	if !began {
+		if line, ok := withDashes(cmd, args); ok {
+			fmt.Fprintf(errOut, "Arguments that begin with a dash must follow --:\n    %s\n", line)
+		}
 		return codeUsage
 	}
 	return codeOf(ctx, err)
@@ -53,6 +57,9 @@ will do: both say who else serves the cluster).`,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if err := e.validate(); err != nil {
+				return err
+			}
+			if err := cmd.ValidateFlagGroups(); err != nil { // cobra checks them only after this hook
 				return err
 			}
 			*began = true

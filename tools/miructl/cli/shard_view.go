@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"math"
-	"strconv"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -20,19 +18,19 @@ type shardsView struct {
 }
 
 type shardView struct {
-	ID          uint64        `json:"id"`
-	RangeFirst  string        `json:"range_first"`
-	RangeLast   string        `json:"range_last"`
-	Generation  uint32        `json:"generation"`
-	Version     uint64        `json:"version"`
-	Stores      []uint64      `json:"stores"`
-	LeaderStore uint64        `json:"leader_store"` // 0: none known
-	Leader      string        `json:"leader"`
-	Term        uint64        `json:"term"`
-	Keys        uint64        `json:"keys"`
-	Bytes       uint64        `json:"bytes"`
-	Outage      string        `json:"outage,omitempty"` // why it is down
-	Replicas    []replicaView `json:"replicas"`
+	ID          uint64   `json:"id"`
+	RangeFirst  string   `json:"range_first"`
+	RangeLast   string   `json:"range_last"`
+	Generation  uint32   `json:"generation"`
+	Version     uint64   `json:"version"`
+	Stores      []uint64 `json:"stores"`
+	LeaderStore uint64   `json:"leader_store"` // 0: none known
+	Leader      string   `json:"leader"`
+	termView
+	Keys     uint64        `json:"keys"`
+	Bytes    uint64        `json:"bytes"`
+	Outage   string        `json:"outage,omitempty"` // why it is down
+	Replicas []replicaView `json:"replicas"`
 
 	hashes partition.Range
 }
@@ -45,13 +43,25 @@ type replicaView struct {
 	Reason    string `json:"reason,omitempty"`
 	Connected bool   `json:"connected"`
 	Leads     bool   `json:"leads"`
-	Term      uint64 `json:"term"`
-	Applied   uint64 `json:"applied"`
-	Commit    uint64 `json:"commit"`
-	Keys      uint64 `json:"keys"`
-	Bytes     uint64 `json:"bytes"`
-	LogBytes  uint64 `json:"log_bytes"`
+	termView
+	Applied     uint64 `json:"applied"`
+	AppliedText uint64 `json:"applied_text,string"`
+	Commit      uint64 `json:"commit"`
+	CommitText  uint64 `json:"commit_text,string"`
+	Keys        uint64 `json:"keys"`
+	Bytes       uint64 `json:"bytes"`
+	LogBytes    uint64 `json:"log_bytes"`
 }
+
+// termView is a Raft term, whose upper half is the generation of the shard.
+type termView struct {
+	Term     uint64 `json:"term"`
+	TermText uint64 `json:"term_text,string"`
+	// TermInGeneration is the lower half, which tables show.
+	TermInGeneration uint32 `json:"term_in_generation"`
+}
+
+func viewTerm(term uint64) termView { return termView{term, term, uint32(term)} }
 
 func viewShards(all []*pdpb.ShardStatus) shardsView {
 	v := shardsView{Shards: []shardView{}}
@@ -81,7 +91,7 @@ func viewShard(s *pdpb.ShardStatus) shardView {
 		Stores:      append([]uint64{}, s.GetShard().GetStores()...),
 		LeaderStore: uint64(leader.Store()),
 		Leader:      leader.String(),
-		Term:        s.GetRoute().GetTerm(),
+		termView:    viewTerm(s.GetRoute().GetTerm()),
 		Outage:      s.GetOutage(),
 		Replicas:    []replicaView{},
 		hashes:      hashes,
@@ -93,19 +103,21 @@ func viewShard(s *pdpb.ShardStatus) shardView {
 	for _, status := range s.Replicas {
 		r := status.GetReport()
 		v.Replicas = append(v.Replicas, replicaView{
-			Store:     status.Store,
-			Peer:      ident.PeerID(r.GetPeer()).String(),
-			Role:      enumText(roles[r.GetPeer()].String(), "PEER_ROLE_"),
-			State:     enumText(r.GetState().String(), "REPLICA_STATE_"),
-			Reason:    r.GetReason(),
-			Connected: status.Connected,
-			Leads:     leader != 0 && r.GetPeer() == uint64(leader),
-			Term:      r.GetTerm(),
-			Applied:   r.GetApplied(),
-			Commit:    r.GetCommit(),
-			Keys:      r.GetKeys(),
-			Bytes:     r.GetBytes(),
-			LogBytes:  r.GetLogBytes(),
+			Store:       status.Store,
+			Peer:        ident.PeerID(r.GetPeer()).String(),
+			Role:        enumText(roles[r.GetPeer()].String(), "PEER_ROLE_"),
+			State:       enumText(r.GetState().String(), "REPLICA_STATE_"),
+			Reason:      r.GetReason(),
+			Connected:   status.Connected,
+			Leads:       leader != 0 && r.GetPeer() == uint64(leader),
+			termView:    viewTerm(r.GetTerm()),
+			Applied:     r.GetApplied(),
+			AppliedText: r.GetApplied(),
+			Commit:      r.GetCommit(),
+			CommitText:  r.GetCommit(),
+			Keys:        r.GetKeys(),
+			Bytes:       r.GetBytes(),
+			LogBytes:    r.GetLogBytes(),
 		})
 		if r.GetPeer() == uint64(leader) {
 			v.Keys, v.Bytes = r.GetKeys(), r.GetBytes()
@@ -132,14 +144,11 @@ func (v shardsView) show(out io.Writer) {
 	var rows []table.Row
 	for _, s := range v.Shards {
 		rows = append(rows, table.Row{
-			s.ID, s.RangeFirst + "-" + s.RangeLast, s.leaderText(), s.othersText(), termText(s.Term), s.Generation, s.Keys, bytesText(s.Bytes),
+			s.ID, s.RangeFirst + "-" + s.RangeLast, s.leaderText(), s.othersText(), s.TermInGeneration, s.Generation, s.Keys, bytesText(s.Bytes),
 		})
 	}
 	grid(out, table.Row{"id", "hashes", "leader", "others", "term", "gen", "keys", "size"}, rows, "id", "term", "gen", "keys", "size")
 }
-
-// termText leaves out the generation, which is the upper half of a term.
-func termText(term uint64) string { return strconv.FormatUint(term&math.MaxUint32, 10) }
 
 func (s shardView) leaderText() string {
 	if s.LeaderStore == 0 {
@@ -171,7 +180,7 @@ func (s shardView) othersText() string {
 func (s shardView) show(out io.Writer) {
 	r := s.RangeFirst + "-" + s.RangeLast
 	fmt.Fprintf(out, "shard %d: hashes %s (%s of the space), generation %d, version %d\n", s.ID, r, s.share(), s.Generation, s.Version)
-	fmt.Fprintf(out, "leader %s, term %s, %s, %s\n\n", s.leaderText(), termText(s.Term), count(int(s.Keys), "key"), bytesText(s.Bytes))
+	fmt.Fprintf(out, "leader %s, term %d, %s, %s\n\n", s.leaderText(), s.TermInGeneration, count(int(s.Keys), "key"), bytesText(s.Bytes))
 	if s.Outage != "" {
 		fmt.Fprintf(out, "! down: %s\n\n", s.Outage)
 	}
@@ -185,7 +194,7 @@ func (s shardView) show(out io.Writer) {
 		if !r.Connected {
 			state = "not connected, was " + state
 		}
-		rows = append(rows, table.Row{r.Store, r.Peer, what, state, termText(r.Term), r.Applied, r.Commit, bytesText(r.LogBytes), r.Reason})
+		rows = append(rows, table.Row{r.Store, r.Peer, what, state, r.TermInGeneration, r.Applied, r.Commit, bytesText(r.LogBytes), r.Reason})
 	}
 	grid(out, table.Row{"store", "peer", "role", "state", "term", "applied", "commit", "log", "reason"}, rows,
 		"store", "term", "applied", "commit", "log")

@@ -2,9 +2,11 @@
 // `miructl kv load`, `scan` and `verify` share. It knows nothing of clusters.
 //
 // A backslash begins an escape: \t, \n, \\ and \xNN (two hexadecimal digits).
-// Everything else stands for itself, a carriage return too, so files of plain
-// words need no escapes at all. A line is written with as few escapes as let it be read on a
-// terminal: control characters and bytes that are not UTF-8 are escaped.
+// Everything else stands for itself, so files of plain words need no escapes. A
+// line is written with as few escapes as let it be read on a terminal: control
+// characters and bytes that are not UTF-8 are escaped.
+//
+// Reader also accepts files as editors and spreadsheets save them; see Format.
 package kvtext
 
 import (

@@ -53,7 +53,7 @@ func TestAnyRecordSurvivesTheFile(t *testing.T) {
 		if n := bytes.Count(file, []byte{'\n'}); n != len(want) {
 			t.Fatalf("%d records made %d lines", len(want), n)
 		}
-		r := kvtext.NewReader(bytes.NewReader(file))
+		r := kvtext.NewReader(bytes.NewReader(file), kvtext.Options{})
 		for i, w := range want {
 			got, err := r.Next()
 			if err != nil {
@@ -83,7 +83,7 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 		"a\t" + `\x4`:    `line 1: value: \x needs two`,
 		"a\t" + `\xzz`:   `line 1: value: \x needs two`,
 	} {
-		r := kvtext.NewReader(strings.NewReader(text))
+		r := kvtext.NewReader(strings.NewReader(text), kvtext.Options{})
 		var err error
 		for err == nil {
 			_, err = r.Next()
@@ -95,7 +95,7 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 }
 
 func TestTheLastLineNeedsNoNewlineAndEmptyLinesAreSkipped(t *testing.T) {
-	r := kvtext.NewReader(strings.NewReader("a\t1\n\n\nb\t"))
+	r := kvtext.NewReader(strings.NewReader("a\t1\n\n\nb\t"), kvtext.Options{})
 	first, err := r.Next()
 	if err != nil || string(first.Key) != "a" || r.Line() != 1 {
 		t.Fatalf("first: %q %v at line %d", first, err, r.Line())
@@ -110,7 +110,7 @@ func TestTheLastLineNeedsNoNewlineAndEmptyLinesAreSkipped(t *testing.T) {
 }
 
 func TestAnEndlessLineIsRefusedNotBuffered(t *testing.T) {
-	r := kvtext.NewReader(endless{})
+	r := kvtext.NewReader(endless{}, kvtext.Options{})
 	if _, err := r.Next(); err == nil || !strings.Contains(err.Error(), "longer than any record") {
 		t.Errorf("an endless line gives %v", err)
 	}

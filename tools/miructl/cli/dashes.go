@@ -1,0 +1,88 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+var (
+	// takesData matches the usage of commands whose arguments may begin with a dash.
+	takesData = regexp.MustCompile(`^\S+ (ID |NAME )?(KEY|VALUE|NAME=VALUE|WEIGHT|FILE|DIR)`)
+	// plainWord needs no quotes in a shell.
+	plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+	// shortOutput is -o with its value attached.
+	shortOutput = regexp.MustCompile(`^-o=?(table|json|yaml)$`)
+)
+
+// execute runs a command line. Where -h stands in the place of an argument, as
+// in `kv put KEY -h`, it fails: help and exit code 0 would look like a write.
+func execute(root *cobra.Command) (*cobra.Command, error) {
+	var misplaced error
+	help := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if given := cmd.Flags().Args(); takesData.MatchString(cmd.Use) && len(given) > 0 && cmd.ValidateArgs(given) != nil {
+			misplaced = fmt.Errorf("the help flag stands in the place of an argument; `%s --help` shows the help", cmd.CommandPath())
+			return
+		}
+		help(cmd, args)
+	})
+	cmd, err := root.ExecuteC()
+	return cmd, errors.Join(err, misplaced)
+}
+
+// withDashes rewrites a refused command line so that arguments which were taken
+// for flags follow "--". It reports false if that would not make the line valid.
+func withDashes(cmd *cobra.Command, args []string) (string, bool) {
+	if !takesData.MatchString(cmd.Use) || slices.Contains(args, "--") {
+		return "", false
+	}
+	var flags, data []string
+	for len(args) > 0 {
+		if n := flagWords(cmd, args[0]); n > 0 && n <= len(args) {
+			flags, args = append(flags, args[:n]...), args[n:]
+		} else {
+			data, args = append(data, args[0]), args[1:]
+		}
+	}
+	path := strings.Fields(cmd.CommandPath())
+	verbs := path[1:]
+	if len(data) < len(verbs) || !slices.Equal(data[:len(verbs)], verbs) {
+		return "", false
+	}
+	data = data[len(verbs):]
+	dashed := slices.ContainsFunc(data, func(arg string) bool { return len(arg) > 1 && arg[0] == '-' })
+	if !dashed || cmd.ValidateArgs(data) != nil {
+		return "", false
+	}
+	words := slices.Concat(path, flags, []string{"--"}, data)
+	for i, word := range words {
+		if !plainWord.MatchString(word) {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " "), true
+}
+
+// flagWords returns how many words the flag takes that begins with this one, or
+// 0 if it is no flag of the command.
+func flagWords(cmd *cobra.Command, word string) int {
+	long, isLong := strings.CutPrefix(word, "--")
+	name, _, hasValue := strings.Cut(long, "=")
+	flag := cmd.Flags().Lookup(name)
+	switch {
+	case word == "-o":
+		return 2
+	case shortOutput.MatchString(word):
+		return 1
+	case !isLong || flag == nil || name == "help":
+		return 0
+	case hasValue || flag.NoOptDefVal != "":
+		return 1
+	}
+	return 2
+}

@@ -1,0 +1,151 @@
+package kvtext
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// maxLine holds the longest key and value there may be with every byte
+// escaped, and a little more. A longer line is refused, not buffered.
+const maxLine = 4*(4<<10+4<<20) + 8
+
+const (
+	byteOrderMark = "\ufeff"
+	dosEndOfFile  = "\x1a"
+)
+
+var (
+	errTooLong = fmt.Errorf("longer than any record may be (%d bytes)", maxLine)
+	errUTF16   = errors.New("the UTF-16 text is cut off or damaged: save the file again")
+)
+
+// lines splits a file into lines of UTF-8 and removes what editors add without
+// showing it: byte order marks, carriage returns at the end of a line, Ctrl-Z.
+type lines struct {
+	source   *bufio.Reader
+	verbatim bool // decode and remove nothing
+
+	number int              // of the last line read
+	read   int64            // bytes taken from the source
+	order  binary.ByteOrder // of UTF-16; nil means UTF-8
+	// windows is set from the first byte order mark or carriage return on.
+	// `kv scan` prints neither, so another program saved the file.
+	windows bool
+	buf     []byte
+}
+
+// next returns a line without its end, valid until the next call.
+func (l *lines) next() ([]byte, error) {
+	l.number++
+	l.buf = l.buf[:0]
+	if l.number == 1 && !l.verbatim {
+		if err := l.detectUTF16(); err != nil {
+			return nil, err
+		}
+	}
+	fill := l.fillBytes
+	if l.order != nil {
+		fill = l.fillUTF16
+	}
+	if err := fill(); err != nil && (!errors.Is(err, io.EOF) || len(l.buf) == 0) {
+		return nil, err
+	}
+	line := bytes.TrimSuffix(l.buf, []byte{'\n'})
+	if l.verbatim {
+		return line, nil
+	}
+	if string(line) == dosEndOfFile {
+		return nil, nil
+	}
+	// Any line may begin with a mark, because files get concatenated.
+	text := bytes.TrimRight(bytes.TrimLeft(line, byteOrderMark), "\r")
+	l.windows = l.windows || len(text) < len(line)
+	return text, nil
+}
+
+func (l *lines) detectUTF16() error {
+	mark, err := l.source.Peek(2)
+	switch {
+	case string(mark) == "\xff\xfe":
+		l.order = binary.LittleEndian
+	case string(mark) == "\xfe\xff":
+		l.order = binary.BigEndian
+	case len(mark) == 1 && errors.Is(err, io.EOF):
+		return nil
+	}
+	return err
+}
+
+func (l *lines) fillBytes() error {
+	for len(l.buf) <= maxLine {
+		part, err := l.source.ReadSlice('\n')
+		l.read += int64(len(part))
+		l.buf = append(l.buf, part...)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return err
+		}
+	}
+	return errTooLong
+}
+
+// fillUTF16 does not use golang.org/x/text, whose decoder replaces damaged
+// input without an error.
+func (l *lines) fillUTF16() error {
+	for len(l.buf) <= maxLine {
+		r, err := l.codeUnit()
+		if err != nil {
+			return err
+		}
+		if utf16.IsSurrogate(r) {
+			low, err := l.codeUnit()
+			if err != nil && !errors.Is(err, io.EOF) {
+				return err
+			}
+			if r = utf16.DecodeRune(r, low); r == utf8.RuneError {
+				return errUTF16
+			}
+		}
+		l.buf = utf8.AppendRune(l.buf, r)
+		if r == '\n' {
+			return nil
+		}
+	}
+	return errTooLong
+}
+
+func (l *lines) codeUnit() (rune, error) {
+	pair, err := l.source.Peek(2)
+	if len(pair) == 1 && errors.Is(err, io.EOF) {
+		return 0, errUTF16
+	}
+	if err != nil {
+		return 0, err
+	}
+	unit := rune(l.order.Uint16(pair))
+	n, err := l.source.Discard(2)
+	l.read += int64(n)
+	return unit, err
+}
+
+// checkText refuses a line whose bytes would be stored as something other than
+// what an editor shows. `kv scan` escapes all of them.
+func checkText(line []byte) error {
+	const orBytes = "; --format bytes takes every byte as it is"
+	switch {
+	case bytes.IndexByte(line, 0) >= 0:
+		return errors.New("a zero byte, as in a workbook, an archive, UTF-32, or UTF-16 without a byte order mark: save the file as UTF-8 text" + orBytes)
+	case !utf8.Valid(line):
+		return errors.New("the text is not UTF-8: save it as UTF-8, or convert it, such as with iconv -f windows-1252 -t utf-8" + orBytes)
+	case bytes.IndexByte(line, '\r') >= 0:
+		return errors.New(`a carriage return within the line: if it ends lines, convert the file with tr '\r' '\n'` + orBytes)
+	case bytes.HasSuffix(line, []byte(dosEndOfFile)):
+		return errors.New("the line ends in Ctrl-Z, which DOS programs append to a file: remove it" + orBytes)
+	}
+	return nil
+}
