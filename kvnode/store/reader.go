@@ -94,7 +94,8 @@ func sameSpace(a, b *Request) bool {
 	return get && a.read.View == b.read.View
 }
 
-// getMany answers gets, and returns how many bytes it has read.
+// getMany answers gets, and returns how many bytes it has read. Only those whose
+// keys the engine cannot read fail.
 func (p *readers) getMany(batch []*Request) (bytes int) {
 	view := batch[0].read.View
 	keys := make([][]byte, len(batch))

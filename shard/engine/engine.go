@@ -99,7 +99,8 @@ type View interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 	// GetMany returns for each key the newest committed value, of a moment of its
 	// own during the call: found is called for them in turn, and value is valid only
-	// during that call. On an error, found was not called.
+	// during that call. A key that cannot be read fails alone: found is not called
+	// for it, and the first such error is returned.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// Iterate returns an iterator over lower <= key < upper as of this moment.
 	// A nil bound is open.
@@ -137,7 +138,8 @@ type Iterator interface {
 	// Key and Value are valid until the iterator moves.
 	Key() []byte
 	Value() []byte
-	// Err says why the iterator stopped being valid; nil at the end.
+	// Err says why the iterator stopped being valid; nil at the end. An iterator
+	// never skips what it cannot read.
 	Err() error
 	Close()
 }
