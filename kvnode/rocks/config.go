@@ -3,6 +3,7 @@ package rocks
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 )
 
@@ -11,6 +12,8 @@ import (
 type Config struct {
 	// Dir is the directory of the store. It is made if it does not exist.
 	Dir string
+	// Log receives what the engine does on its own; by default it is discarded.
+	Log *slog.Logger
 
 	// BlockCacheBytes is the one cache that all families share, index and
 	// filter blocks included; 256 MiB.
@@ -42,6 +45,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	c.Log = or(c.Log, slog.New(slog.DiscardHandler))
 	c.BlockCacheBytes = or(c.BlockCacheBytes, 256<<20)
 	c.HotBytes = or(c.HotBytes, 64<<20)
 	c.DBWriteBufferBytes = or(c.DBWriteBufferBytes, 128<<20)

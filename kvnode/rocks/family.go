@@ -90,3 +90,13 @@ func (f *family) lastKey() (key []byte, ok bool, err error) {
 	}
 	return nil, false, it.Err()
 }
+
+// compact flushes a range and compacts it down to the last level, beside other
+// compactions. RocksDB's C API does not report a failure; the next write does.
+func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) {
+	o := grocksdb.NewCompactRangeOptions()
+	defer o.Destroy()
+	o.SetExclusiveManualCompaction(false)
+	o.SetBottommostLevelCompaction(lastLevel)
+	f.engine.db.CompactRangeCFOpt(f.handle, r, o)
+}

@@ -50,12 +50,12 @@ func (e *Engine) Import() (engine.Importer, error) {
 
 func (e *Engine) staged() string { return filepath.Join(e.config.Dir, stagedName) }
 
-// sweep removes what imports of former lives left behind.
+// sweep removes what earlier runs left behind: staged imports and range deletions.
 func (e *Engine) sweep() error {
 	if err := os.RemoveAll(e.staged()); err != nil {
 		return fmt.Errorf("rocks: remove what former imports left: %w", err)
 	}
-	return nil
+	return e.purgeRangeDeletions()
 }
 
 func (i *importer) Add(key, value []byte) error {

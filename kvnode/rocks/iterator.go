@@ -44,6 +44,9 @@ func unopened(f *family) *iterator {
 	f.Retain()
 	it := &iterator{family: f, read: grocksdb.NewDefaultReadOptions()}
 	it.read.SetBackgroundPurgeOnIteratorCleanup(true) // a reader deletes no files
+	// An iterator of RocksDB 7.8.3 that honours range deletions silently drops a
+	// level whose next file it cannot read. No space needs them: see purgeRangeDeletions.
+	it.read.SetIgnoreRangeDeletions(true)
 	return it
 }
 

@@ -152,16 +152,8 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	flush := grocksdb.NewDefaultFlushOptions()
-	defer flush.Destroy()
-	if err := e.db.FlushCF(f.handle, flush); err != nil {
-		return false, err
-	}
-	compact := grocksdb.NewCompactRangeOptions()
-	defer compact.Destroy()
-	compact.SetExclusiveManualCompaction(false)
-	compact.SetBottommostLevelCompaction(grocksdb.KForce)
-	e.db.CompactRangeCFOpt(f.handle, grocksdb.Range{}, compact)
+	f.compact(grocksdb.Range{}, grocksdb.KForce)
+	// Iterators ignore the range deletion, so this sees what the compaction left.
 	left, err := f.holdsKeys()
 	return !left, err
 }

@@ -19,6 +19,7 @@ type options struct {
 
 func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.Engine, error) {
 	o.rocks.Dir, o.rocks.MaxFamilies = dir, o.config.MaxReplicas
+	o.rocks.Log = o.config.Log
 	e, err := rocks.Open(o.rocks)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,58 @@
+package rocks
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/linxGnu/grocksdb"
+)
+
+// purgeRangeDeletions compacts each family that holds a range deletion.
+// Iterators ignore range deletions and would show the keys that one covers.
+//
+// Only emptying a family writes one. Earlier releases reuse a family whose
+// emptying was interrupted, and such a release may have run since the last
+// start, so each start asks the table files. It runs before sort, while all
+// families of shards are listed as spares. The memtables are empty then:
+// RocksDB flushes what it recovers from its log.
+func (e *Engine) purgeRangeDeletions() error {
+	for _, f := range e.spares {
+		if err := f.purgeRangeDeletions(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// purgeAttempts is the number of levels. An automatic compaction can move a file
+// down unchanged, out of the reach of a manual one that has begun.
+const purgeAttempts = 7
+
+func (f *family) purgeRangeDeletions() error {
+	c := &f.engine.config
+	for attempt := 0; ; attempt++ {
+		n, err := f.rangeDeletions()
+		if err != nil || n == 0 {
+			return err
+		}
+		if attempt == purgeAttempts {
+			return fmt.Errorf("rocks: the compaction of column family %s failed, and %s/LOG names the cause: "+
+				"make room if the disk is full, or replace the store if a file is damaged", name(f.number), c.Dir)
+		}
+		c.Log.Info("compacting a column family to remove its range deletions", "family", name(f.number), "bytes", f.Size().Bytes)
+		f.compact(grocksdb.Range{}, grocksdb.KForce)
+	}
+}
+
+// rangeDeletions counts those in the family's table files. It reads no data block.
+func (f *family) rangeDeletions() (int, error) {
+	properties := f.engine.db.GetPropertyCF("rocksdb.aggregated-table-properties", f.handle)
+	_, rest, _ := strings.Cut(properties, "# range deletions=")
+	digits, _, _ := strings.Cut(rest, ";")
+	n, err := strconv.Atoi(digits)
+	if err != nil {
+		return 0, damaged(f.engine.config.Dir, fmt.Errorf("a table file of column family %s has no readable properties", name(f.number)))
+	}
+	return n, nil
+}
