@@ -27,7 +27,7 @@ func (n *Node) openPD() error {
 	if _, err := n.config.TLS.Server(); err != nil {
 		return err
 	}
-	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Log: n.config.Log})
+	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Log: n.config.Log, Member: "store at " + n.Addr()})
 	return err
 }
 
@@ -48,10 +48,12 @@ func (n *Node) join(ctx context.Context) error {
 }
 
 func (n *Node) register(ctx context.Context) error {
+	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // zero in a new directory
 	r, err := n.pd.Register(ctx, n.registration())
 	if err != nil {
 		return fmt.Errorf("register with the placement driver: %w", err)
 	}
+	n.pd.Bind(ident.ClusterID(r.Cluster))
 	if err := n.settle(r.Settings); err != nil {
 		return err
 	}

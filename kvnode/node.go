@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/miruvor/miruvor/internal/hop"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -191,6 +192,7 @@ func (n *Node) serve(ctx context.Context) error {
 func (n *Node) listenAndServe() {
 	creds, _ := n.config.TLS.Server() // the files were read by join
 	n.hops = hop.NewServer()
+	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.transport.Register(n.hops)
 	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n})
 	n.server = grpc.NewServer(n.hops.Take(creds))

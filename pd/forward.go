@@ -89,6 +89,7 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 		return ctx, nil, nil
 	}
 	conn, err := f.leader()
+	ctx = client.CallerOf(ctx).Outgoing(ctx)
 	return metadata.AppendToOutgoingContext(ctx, forwardedBy, f.server.config.Name), conn, err
 }
 

@@ -31,6 +31,9 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	if err != nil {
 		return err
 	}
+	if err := t.checkStore(first.Identity); err != nil {
+		return err
+	}
 	b := &beat{term: t, stream: stream, heard: make(chan uint64, 1)}
 	t.see(func(v *cluster.View) { b.session, err = v.Connect(first.Identity) })
 	if err != nil {

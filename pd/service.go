@@ -37,8 +37,8 @@ type service struct {
 func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server {
 	g := grpc.NewServer(
 		grpc.Creds(creds),
-		grpc.UnaryInterceptor(s.forward.unary),
-		grpc.StreamInterceptor(s.forward.stream),
+		grpc.ChainUnaryInterceptor(s.forward.unary, s.checkUnary),
+		grpc.ChainStreamInterceptor(s.forward.stream, s.checkStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		// Streams whose other end vanished must not keep it listed.
@@ -58,6 +58,9 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	t, err := s.leading()
 	if err != nil {
+		return nil, err
+	}
+	if err := t.checkStore(req); err != nil {
 		return nil, err
 	}
 	store, err := t.register(ctx, req)
@@ -135,10 +138,13 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 
 // Discover implements pdpb.PDServer and pdpb.DiscoveryServer. Every driver
 // answers; one that does not lead asks the leader which routers there are.
-func (s *service) Discover(ctx context.Context, _ *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
+func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	if t, err := s.leading(); err == nil {
 		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID)}
-		t.see(func(v *cluster.View) { resp.Pds, resp.Routers = v.PDs(), v.Routers() })
+		t.see(func(v *cluster.View) {
+			v.NoteForeignDrivers(client.CallerOf(ctx).Member, req.GetForeignDrivers(), time.Now())
+			resp.Pds, resp.Routers = v.PDs(), v.Routers()
+		})
 		return resp, nil
 	}
 	e := s.server.electorate.Load()

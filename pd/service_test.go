@@ -22,6 +22,7 @@ func clientFirstCreated() []clientv3.OpOption { return clientv3.WithFirstCreate(
 func TestAStoreFromAnotherClusterIsToldSo(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	c := open(t, p.Addr())
+	c.Bind(0xbad)
 	_, err := c.Register(t.Context(), &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1"})
 	if !client.Refused(err) {
 		t.Fatalf("not refused: %v", err)

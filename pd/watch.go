@@ -23,6 +23,9 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 
 	for seen, first := req.From, true; ; first = false {
 		changed := t.routes.listen()
+		if err := t.checkNotLost(); err != nil {
+			return err
+		}
 		update := t.routesSince(seen)
 		if update == nil && first {
 			// So that the watcher knows that it is heard.

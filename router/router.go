@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +106,8 @@ func (r *Router) join(*prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Log: r.config.Log})
+	member := "router at " + cmp.Or(r.config.Advertise, r.config.Addr)
+	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Log: r.config.Log, Member: member})
 	return err
 }
 
@@ -125,6 +127,7 @@ func (r *Router) connect(registry *prometheus.Registry) error {
 		MaxInflight:   r.config.MaxInflightPerStore,
 		MaxQueueDelay: r.config.MaxQueueDelay,
 		Credentials:   creds,
+		Cluster:       r.cache.Cluster,
 		Sent:          r.control.metrics.sent,
 		Log:           r.config.Log,
 	})

@@ -11,7 +11,10 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 	"storj.io/drpc/drpcconn"
+	"storj.io/drpc/drpcmetadata"
 	"storj.io/drpc/drpcmigrate"
+
+	"github.com/miruvor/miruvor/internal/ident"
 )
 
 // Caller opens streams to one address. The clients that are generated from the
@@ -19,7 +22,13 @@ import (
 type Caller struct {
 	Address     string // host:port
 	Credentials credentials.TransportCredentials
+	// Cluster, if not zero, makes a server of another cluster refuse the stream
+	// before any message is sent.
+	Cluster ident.ClusterID
 }
+
+// clusterKey is the metadata key of Caller.Cluster.
+const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}
 
@@ -39,6 +48,9 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 	}
 	d := drpcconn.NewWithOptions(connection, drpcconn.Options{Manager: options()})
 	go connection.listen(d.Closed())
+	if c.Cluster != 0 {
+		ctx = drpcmetadata.Add(ctx, clusterKey, c.Cluster.String())
+	}
 	s, err := d.NewStream(ctx, method, encoding{})
 	if err == nil {
 		err = s.MsgRecv(nil, sign{})

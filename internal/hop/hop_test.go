@@ -91,6 +91,7 @@ func start(t testing.TB, c credentials.TransportCredentials) *rig {
 		t.Fatal(err)
 	}
 	r := &rig{store: &store{left: make(chan error, 16)}, address: listener.Addr().String(), hops: hop.NewServer()}
+	r.hops.Cluster = 7
 	kvpb.RegisterShardsServer(r.hops, r.store)
 	r.grpc = grpc.NewServer(r.hops.Take(c))
 	grpc_health_v1.RegisterHealthServer(r.grpc, health.NewServer())

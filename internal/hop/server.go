@@ -2,6 +2,7 @@ package hop
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -12,13 +13,20 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 	"storj.io/drpc"
+	"storj.io/drpc/drpcmetadata"
 	"storj.io/drpc/drpcmigrate"
 	"storj.io/drpc/drpcserver"
+
+	"github.com/miruvor/miruvor/internal/ident"
 )
 
 // Server serves the streams of the services that are registered with it, on
 // connections that a gRPC server accepts. Close it.
 type Server struct {
+	// Cluster, if not zero, makes the server refuse callers that name another
+	// cluster. Set it before the first connection.
+	Cluster ident.ClusterID
+
 	methods map[string]method // set before the first connection
 	drpc    *drpcserver.Server
 	ctx     context.Context
@@ -57,6 +65,11 @@ func (s *Server) RegisterService(desc *grpc.ServiceDesc, service any) {
 
 // HandleRPC implements drpc.Handler.
 func (s *Server) HandleRPC(from drpc.Stream, name string) error {
+	said, _ := drpcmetadata.Get(from.Context())
+	if cluster, ok := said[clusterKey]; ok && s.Cluster != 0 && cluster != s.Cluster.String() {
+		return fmt.Errorf("wrong cluster: the store at this address belongs to cluster %v, not to cluster %.16s; "+
+			"if the cluster was replaced, restart the router", s.Cluster, cluster)
+	}
 	if err := from.MsgSend(nil, sign{}); err != nil {
 		return err
 	}

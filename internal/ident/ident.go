@@ -12,6 +12,9 @@ import (
 // ClusterID is drawn at random when a cluster is made. Zero means none.
 type ClusterID uint64
 
+// Conflicts reports whether both IDs are known and name different clusters.
+func (c ClusterID) Conflicts(other ClusterID) bool { return c != 0 && other != 0 && c != other }
+
 // StoreID names a data directory within a cluster. The placement driver mints
 // it, from 1, and never gives it again. At most MaxStore.
 type StoreID uint64

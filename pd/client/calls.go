@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (c *Client) Discover(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 	var resp *pdpb.DiscoverResponse
 	err := c.call(ctx, "discover", func(ctx context.Context, at endpoint) (err error) {
 		resp, err = pdpb.NewDiscoveryClient(at.conn).Discover(ctx, &pdpb.DiscoverRequest{})
-		return err
+		return cmp.Or(err, c.caller().checkAnswer(resp))
 	})
 	return resp, err
 }
@@ -80,7 +81,12 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	if len(found.Pds) == 0 {
 		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
 	}
-	return Open(found.Pds, o)
+	c, err := Open(found.Pds, o)
+	if err != nil {
+		return nil, err
+	}
+	c.Bind(ident.ClusterID(found.Cluster))
+	return c, nil
 }
 
 // unary makes one call of the PD service to the leader.
@@ -89,7 +95,7 @@ func unary[Req, Resp any](ctx context.Context, c *Client, what string,
 ) (resp Resp, err error) {
 	err = c.call(ctx, what, func(ctx context.Context, at endpoint) (err error) {
 		resp, err = method(pdpb.NewPDClient(at.conn), ctx, req)
-		return err
+		return cmp.Or(err, c.caller().checkAnswer(resp))
 	})
 	return resp, err
 }

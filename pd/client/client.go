@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,6 +20,10 @@ import (
 type Options struct {
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
+	// Member names the store or router that owns the client, such as "store at
+	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
+	// trying while it finds only drivers of another cluster; a tool gets an error.
+	Member string
 	// Log receives the cause of each outage once. Nil means silence.
 	Log *slog.Logger
 	// CallTimeout bounds one attempt at one endpoint; a call may make several.
@@ -50,6 +55,9 @@ func (o Options) withDefaults() Options {
 type Client struct {
 	options   Options
 	endpoints []string // as given, without duplicates
+
+	cluster atomic.Uint64 // zero before Bind
+	bound   chan struct{} // closed by Bind
 
 	mu sync.Mutex
 	// learned are the drivers that one of them told of, the last told first.
@@ -88,6 +96,7 @@ func Open(endpoints []string, o Options) (*Client, error) {
 	return &Client{
 		options:   o.withDefaults(),
 		endpoints: unique,
+		bound:     make(chan struct{}),
 		conns:     make(map[string]*grpc.ClientConn),
 		outages:   make(map[string]error),
 		reached:   make(chan struct{}),

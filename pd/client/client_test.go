@@ -243,9 +243,9 @@ func TestTwoDriversThatNameEachOtherDoNotSendACallInCircles(t *testing.T) {
 
 func TestARefusalIsNotRepeated(t *testing.T) {
 	a := startPD(t, "127.0.0.1:0")
-	a.refusal = status.Error(codes.FailedPrecondition, "wrong cluster")
+	a.refusal = status.Error(codes.FailedPrecondition, "store 5 was removed")
 	c := open(t, nil, a.addr)
-	if _, err := c.Register(t.Context(), &pdpb.RegisterRequest{}); !Refused(err) || !strings.Contains(err.Error(), "wrong cluster") {
+	if _, err := c.Register(t.Context(), &pdpb.RegisterRequest{}); !Refused(err) || !strings.Contains(err.Error(), "store 5 was removed") {
 		t.Errorf("got %v", err)
 	}
 	err := c.Heartbeat(t.Context(), Heartbeat{

@@ -46,7 +46,7 @@ type stop struct {
 // follows hints. It returns nil, a refusal, or why every endpoint failed.
 func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
-	var failures []string
+	var failures, foreign []string
 	answered := false
 	for hints := 0; len(queue) > 0 && ctx.Err() == nil; {
 		at := queue[0]
@@ -60,7 +60,11 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 		if Refused(err) || errors.Is(err, errClosed) {
 			return err
 		}
-		if hint := LeaderHint(err); hint != "" && hint != addr && hints < maxHints {
+		if isForeign(err) {
+			foreign = append(foreign, addr)
+		}
+		hint := LeaderHint(err)
+		if hint != "" && hint != addr && hints < maxHints && !slices.Contains(foreign, hint) {
 			hints++
 			queue = slices.DeleteFunc(queue, func(s stop) bool { return s.addr == hint })
 			queue = slices.Insert(queue, 0, stop{addr: hint}, stop{addr: addr, passing: true})
@@ -73,16 +77,20 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 		}
 	}
 	c.setLeader("")
+	if c.options.Member == "" && len(queue) == 0 && len(foreign) > 0 && len(foreign) == len(failures) {
+		return status.Error(codes.FailedPrecondition, failures[0])
+	}
 	if err := ctx.Err(); err != nil {
 		failures = append(failures, err.Error())
 	}
-	return roundFailed{errors.New(strings.Join(failures, "; ")), answered}
+	return roundFailed{errors.New(strings.Join(failures, "; ")), answered, len(foreign) > 0}
 }
 
 // roundFailed is why no endpoint did what was asked.
 type roundFailed struct {
 	error
 	answered bool // some did answer, and none of them leads
+	foreign  bool // some belong to another cluster
 }
 
 // Answered reports whether a call failed because no placement driver leads,
@@ -106,7 +114,11 @@ func (c *Client) tryAt(ctx context.Context, at stop, try attempt) error {
 	if !at.passing {
 		ctx = metadata.AppendToOutgoingContext(ctx, FollowsLeader, "yes")
 	}
-	return try(ctx, endpoint{at.addr, conn})
+	to := endpoint{at.addr, conn}
+	err = try(c.caller().Outgoing(ctx), to)
+	return c.caller().CheckRefusal(err, func() (*pdpb.DiscoverResponse, error) {
+		return c.identify(ctx, to, &pdpb.DiscoverRequest{})
+	})
 }
 
 // candidates lists the endpoints in the order in which to try them.
@@ -179,7 +191,7 @@ func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
 // stay runs a stream to the leader for as long as ctx lives. The stream calls
 // alive when the leader has answered it. It returns only when ctx ends, the
 // client is closed, or the leader refuses for a reason that will not pass.
-func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.Context, pd pdpb.PDClient, alive func()) error) error {
+func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.Context, at endpoint, alive func()) error) error {
 	pause := c.pauses()
 	outage := c.outage(what)
 	defer outage.forget()
@@ -193,14 +205,17 @@ func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.
 			answered := false
 			alive := func() {
 				if !answered {
-					learning.Go(func() { c.learnOn(ctx, at) })
+					learning.Go(func() {
+						c.learnOn(ctx, at)
+						cancel()
+					})
 				}
 				answered = true
 				pause.Reset()
 				outage.over()
 				c.setLeader(at.addr)
 			}
-			err := stream(ctx, pdpb.NewPDClient(at.conn), alive)
+			err := stream(ctx, at, alive)
 			if err != nil && answered {
 				return broken{err}
 			}
@@ -244,7 +259,7 @@ func rest(ctx context.Context, d time.Duration, reached <-chan struct{}) {
 func sleep(ctx context.Context, d time.Duration) { rest(ctx, d, nil) }
 
 // Refused reports whether the placement driver said no for a reason that
-// another attempt will not change, such as a wrong cluster.
+// another attempt will not change, such as a removed store.
 func Refused(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied,

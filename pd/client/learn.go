@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -19,22 +21,62 @@ const (
 // more: as many as a cluster has.
 const maxRemembered = 3
 
-// learnOn learns of the other drivers for as long as a stream lives.
+// learnOn learns of the other drivers for as long as a stream lives, and reports
+// foreign ones. It returns early if the stream itself leads to a foreign driver,
+// which can happen to a stream that began before Bind.
 func (c *Client) learnOn(ctx context.Context, at endpoint) {
+	var foreign []*pdpb.ForeignDriver
 	for pause := firstLearnPause; ctx.Err() == nil; pause = min(2*pause, maxLearnPause) {
-		c.learn(ctx, at)
-		sleep(ctx, pause)
+		var bound <-chan struct{}
+		if c.cluster.Load() == 0 {
+			bound = c.bound
+		}
+		found, err := c.identify(ctx, at, &pdpb.DiscoverRequest{ForeignDrivers: foreign})
+		if isForeign(err) {
+			return
+		}
+		if err == nil {
+			c.learn(found)
+			before := len(foreign)
+			if foreign = c.findForeign(ctx, append([]string{at.addr}, found.Pds...)); len(foreign) != before {
+				c.logForeign(foreign)
+				pause = firstLearnPause
+			}
+		}
+		rest(ctx, pause, bound)
 	}
 }
 
-// learn asks a driver that has answered which others there are, so that a
-// process which was told of one outlives that one. It has until the call times
-// out.
-func (c *Client) learn(ctx context.Context, at endpoint) {
-	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
-	defer cancel()
-	found, err := pdpb.NewDiscoveryClient(at.conn).Discover(ctx, &pdpb.DiscoverRequest{})
-	if err != nil || len(found.Pds) == 0 || len(found.Pds) > maxConns/2 {
+// findForeign asks the configured endpoints, except those known to be of this
+// cluster, which cluster they belong to. The call also tells a driver that has
+// lost its data that its old cluster still runs.
+func (c *Client) findForeign(ctx context.Context, own []string) (foreign []*pdpb.ForeignDriver) {
+	for _, addr := range c.endpoints {
+		if c.cluster.Load() == 0 || slices.Contains(own, addr) {
+			continue
+		}
+		conn, err := c.conn(addr)
+		if err == nil {
+			_, err = c.identify(ctx, endpoint{addr, conn}, &pdpb.DiscoverRequest{})
+		}
+		if e, ok := errors.AsType[*ForeignError](err); ok {
+			foreign = append(foreign, &pdpb.ForeignDriver{Addr: addr, Cluster: uint64(e.Driver)})
+		}
+	}
+	return foreign
+}
+
+func (c *Client) logForeign(foreign []*pdpb.ForeignDriver) {
+	for _, d := range foreign {
+		c.options.Log.Warn("skipping a placement driver of another cluster; see miructl cluster health",
+			"addr", d.Addr, "its_cluster", ident.ClusterID(d.Cluster), "cluster", c.caller().Cluster)
+	}
+}
+
+// learn remembers the drivers that one of them has listed, so that a process
+// which was given one address outlives that driver.
+func (c *Client) learn(found *pdpb.DiscoverResponse) {
+	if len(found.Pds) == 0 || len(found.Pds) > maxConns/2 {
 		return // what is known stays
 	}
 	c.mu.Lock()

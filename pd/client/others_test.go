@@ -55,7 +55,11 @@ func TestAStreamOutlivesTheOnlyEndpointThatWasNamed(t *testing.T) {
 	tell(a.addr, b.addr)
 	waittest.Until(t, "the client has learned of the other", knows(2))
 	tell(a.addr) // the other is down for a moment
-	c.learn(t.Context(), c.endpointOf(t, a.addr))
+	found, err := c.identify(t.Context(), c.endpointOf(t, a.addr), &pdpb.DiscoverRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.learn(found)
 	if !knows(2)() {
 		t.Error("the client forgot the other")
 	}

@@ -12,7 +12,7 @@ import (
 type outage struct {
 	client *Client
 	what   string
-	// causes already logged in this outage, at most maxCauses.
+	// causes already logged in this outage.
 	causes []string
 }
 
@@ -28,7 +28,11 @@ func (o *outage) note(err error) {
 	}
 	o.client.setOutage(o.what, err)
 	cause := err.Error()
-	if len(o.causes) >= maxCauses || slices.Contains(o.causes, cause) {
+	limit := maxCauses
+	if failed, ok := errors.AsType[roundFailed](err); ok && failed.foreign {
+		limit *= 2 // the errors of the restart before must not crowd this one out
+	}
+	if len(o.causes) >= limit || slices.Contains(o.causes, cause) {
 		return
 	}
 	o.causes = append(o.causes, cause)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -35,8 +36,8 @@ func (c *Client) Heartbeat(ctx context.Context, h Heartbeat) error {
 	if h.Interval == 0 {
 		h.Interval = time.Second
 	}
-	return c.stay(ctx, "heartbeat", func(ctx context.Context, pd pdpb.PDClient, alive func()) error {
-		stream, err := pd.Heartbeat(ctx)
+	return c.stay(ctx, "heartbeat", func(ctx context.Context, at endpoint, alive func()) error {
+		stream, err := pdpb.NewPDClient(at.conn).Heartbeat(ctx)
 		if err != nil {
 			return err
 		}
@@ -118,11 +119,12 @@ func (h *Heartbeat) converse(stream pdpb.PD_HeartbeatClient, in inbound, alive f
 // WatchRoutes hands every update of the route table to apply, in order, from
 // one goroutine, until ctx ends. The first update is full. After a broken
 // stream it resumes where it stood; the placement driver sends a full table
-// again if it cannot go on from there.
+// again if it cannot go on from there. The first table that has shards binds
+// the client to its cluster.
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	var seen *pdpb.RouteVersion
-	return c.stay(ctx, "watch routes", func(ctx context.Context, pd pdpb.PDClient, alive func()) error {
-		stream, err := pd.WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen})
+	return c.stay(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
+		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen})
 		if err != nil {
 			return err
 		}
@@ -131,17 +133,29 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 			if err != nil {
 				return err
 			}
+			if err := c.caller().checkAnswer(update); err != nil {
+				return err
+			}
+			if update.Full && len(update.Routes) > 0 {
+				c.Bind(ident.ClusterID(update.Cluster))
+			}
 			alive()
 			apply(update)
-			seen = update.Version
+			if update.Cluster == c.cluster.Load() { // a version means nothing in another cluster
+				seen = update.Version
+			}
 		}
 	})
 }
 
 // AttachRouter keeps a router listed for Discover until ctx ends.
 func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) error {
-	return c.stay(ctx, "attach router", func(ctx context.Context, pd pdpb.PDClient, alive func()) error {
-		stream, err := pd.AttachRouter(ctx)
+	return c.stay(ctx, "attach router", func(ctx context.Context, at endpoint, alive func()) error {
+		// A foreign driver of an older release would list this router for its clients.
+		if _, err := c.identify(ctx, at, &pdpb.DiscoverRequest{}); isForeign(err) {
+			return err
+		}
+		stream, err := pdpb.NewPDClient(at.conn).AttachRouter(ctx)
 		if err != nil {
 			return err
 		}

@@ -23,6 +23,7 @@ const (
 // Findings says what a person must know or do. None means nothing.
 func (v *View) Findings(now time.Time) []Finding {
 	var all []Finding
+	all = append(all, v.findForeign(now)...)
 	all = append(all, v.findUnheard(now)...)
 	all = append(all, v.findAhead()...)
 	all = append(all, v.findLeaderless(now)...)
@@ -182,6 +183,9 @@ func (v *View) findWaiting(now time.Time) []Finding {
 	f := found("waiting for stores: %d of %d have registered", registered, wanted)
 	if running < registered {
 		f = found("waiting for stores: %d of %d run, and %d have registered", running, wanted, registered)
+	}
+	if v.MayHaveLostData() {
+		return []Finding{f} // findForeign says what to do
 	}
 	return []Finding{f.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}
 }

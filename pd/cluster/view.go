@@ -54,6 +54,8 @@ type View struct {
 	routers map[Attachment]*pdpb.RouterReport
 	// attachments counts routers attached so far.
 	attachments Attachment
+	// contacts holds the time of the latest contact of each kind with other clusters.
+	contacts map[contact]time.Time
 
 	// changes counts what watchers of routes must hear of; each shard and the
 	// directory (stores, drivers, routers) keep the count of their last change.

@@ -151,9 +151,12 @@ func (PeerChangeKind) EnumDescriptor() ([]byte, []int) {
 }
 
 type DiscoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Placement drivers of other clusters that the calling store or router has
+	// found among its --pd addresses.
+	ForeignDrivers []*ForeignDriver `protobuf:"bytes,40,rep,name=foreign_drivers,json=foreignDrivers,proto3" json:"foreign_drivers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DiscoverRequest) Reset() {
@@ -186,6 +189,67 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 	return file_pdpb_pd_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *DiscoverRequest) GetForeignDrivers() []*ForeignDriver {
+	if x != nil {
+		return x.ForeignDrivers
+	}
+	return nil
+}
+
+// ForeignDriver is a placement driver of another cluster than the caller's. Such
+// a driver also attaches it, without addr, to its refusal.
+type ForeignDriver struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addr          string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"`
+	Cluster       uint64                 `protobuf:"varint,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForeignDriver) Reset() {
+	*x = ForeignDriver{}
+	mi := &file_pdpb_pd_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForeignDriver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForeignDriver) ProtoMessage() {}
+
+func (x *ForeignDriver) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForeignDriver.ProtoReflect.Descriptor instead.
+func (*ForeignDriver) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ForeignDriver) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *ForeignDriver) GetCluster() uint64 {
+	if x != nil {
+		return x.Cluster
+	}
+	return 0
+}
+
 type DiscoverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -197,7 +261,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[1]
+	mi := &file_pdpb_pd_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +273,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[1]
+	mi := &file_pdpb_pd_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +286,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DiscoverResponse) GetCluster() uint64 {
@@ -255,7 +319,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_pdpb_pd_proto_msgTypes[2]
+	mi := &file_pdpb_pd_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -267,7 +331,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[2]
+	mi := &file_pdpb_pd_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -280,7 +344,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LeaderHint) GetAddr() string {
@@ -304,7 +368,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_pdpb_pd_proto_msgTypes[3]
+	mi := &file_pdpb_pd_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +380,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[3]
+	mi := &file_pdpb_pd_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +393,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClusterSettings) GetShards() uint32 {
@@ -385,7 +449,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[4]
+	mi := &file_pdpb_pd_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +461,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[4]
+	mi := &file_pdpb_pd_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +474,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RegisterRequest) GetCluster() uint64 {
@@ -481,7 +545,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[5]
+	mi := &file_pdpb_pd_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +557,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[5]
+	mi := &file_pdpb_pd_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +570,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{5}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RegisterResponse) GetCluster() uint64 {
@@ -589,7 +653,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[6]
+	mi := &file_pdpb_pd_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +665,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[6]
+	mi := &file_pdpb_pd_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +678,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplicaReport) GetShard() uint64 {
@@ -819,7 +883,7 @@ type FollowerProgress struct {
 
 func (x *FollowerProgress) Reset() {
 	*x = FollowerProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[7]
+	mi := &file_pdpb_pd_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +895,7 @@ func (x *FollowerProgress) String() string {
 func (*FollowerProgress) ProtoMessage() {}
 
 func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[7]
+	mi := &file_pdpb_pd_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +908,7 @@ func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerProgress.ProtoReflect.Descriptor instead.
 func (*FollowerProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FollowerProgress) GetPeer() uint64 {
@@ -894,7 +958,7 @@ type SealReport struct {
 
 func (x *SealReport) Reset() {
 	*x = SealReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +970,7 @@ func (x *SealReport) String() string {
 func (*SealReport) ProtoMessage() {}
 
 func (x *SealReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +983,7 @@ func (x *SealReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReport.ProtoReflect.Descriptor instead.
 func (*SealReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SealReport) GetGeneration() uint32 {
@@ -998,7 +1062,7 @@ type SnapshotProgress struct {
 
 func (x *SnapshotProgress) Reset() {
 	*x = SnapshotProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1074,7 @@ func (x *SnapshotProgress) String() string {
 func (*SnapshotProgress) ProtoMessage() {}
 
 func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1087,7 @@ func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
 func (*SnapshotProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotProgress) GetPeer() uint64 {
@@ -1068,7 +1132,7 @@ type StoreStats struct {
 
 func (x *StoreStats) Reset() {
 	*x = StoreStats{}
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1144,7 @@ func (x *StoreStats) String() string {
 func (*StoreStats) ProtoMessage() {}
 
 func (x *StoreStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1157,7 @@ func (x *StoreStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStats.ProtoReflect.Descriptor instead.
 func (*StoreStats) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StoreStats) GetCapacityBytes() uint64 {
@@ -1172,7 +1236,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1248,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1261,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -1240,7 +1304,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1316,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1329,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -1326,7 +1390,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1402,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1415,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -1404,7 +1468,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1480,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1493,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -1619,7 +1683,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1695,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1708,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
 }
 
 type Form struct {
@@ -1655,7 +1719,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1731,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1744,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
 }
 
 type Create struct {
@@ -1691,7 +1755,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1767,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1780,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
 // Change is one step of the members, which is taken whole or not at all. One of
@@ -1736,7 +1800,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1812,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1825,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -1795,7 +1859,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1871,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1884,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -1846,7 +1910,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1922,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1935,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -1893,7 +1957,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +1969,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +1982,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -1946,7 +2010,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2022,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2035,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -1991,7 +2055,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2067,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2080,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -2036,7 +2100,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2112,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2125,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -2087,7 +2151,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2163,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2176,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -2134,7 +2198,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2210,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2223,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -2191,7 +2255,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2267,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2280,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -2270,7 +2334,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2346,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2359,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -2323,7 +2387,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2399,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2412,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -2412,7 +2476,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2488,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2501,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -2476,7 +2540,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2552,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2565,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 type ClusterStatusRequest struct {
@@ -2512,7 +2576,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2588,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2601,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 type ClusterStatusResponse struct {
@@ -2571,7 +2635,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2647,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2660,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -2717,7 +2781,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2793,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2806,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Finding) GetWhat() string {
@@ -2774,7 +2838,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2850,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2863,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 type ListStoresResponse struct {
@@ -2811,7 +2875,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +2887,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +2900,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -2859,7 +2923,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2935,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2948,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -2932,7 +2996,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3008,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3021,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -2976,7 +3040,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3052,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3065,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -3025,7 +3089,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3101,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3114,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -3092,7 +3156,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3168,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3181,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -3158,7 +3222,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3234,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3247,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -3240,7 +3304,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3316,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3329,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -3321,8 +3385,12 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\x11\n" +
-	"\x0fDiscoverRequest\"u\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"X\n" +
+	"\x0fDiscoverRequest\x12E\n" +
+	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\"=\n" +
+	"\rForeignDriver\x12\x12\n" +
+	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x18\n" +
+	"\acluster\x18\x02 \x01(\x04R\acluster\"u\n" +
 	"\x10DiscoverResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x02 \x03(\tR\x03pds\x125\n" +
@@ -3614,144 +3682,146 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(PeerChangeKind)(0),           // 1: miruvor.pd.v1.PeerChangeKind
 	(*DiscoverRequest)(nil),       // 2: miruvor.pd.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),      // 3: miruvor.pd.v1.DiscoverResponse
-	(*LeaderHint)(nil),            // 4: miruvor.pd.v1.LeaderHint
-	(*ClusterSettings)(nil),       // 5: miruvor.pd.v1.ClusterSettings
-	(*RegisterRequest)(nil),       // 6: miruvor.pd.v1.RegisterRequest
-	(*RegisterResponse)(nil),      // 7: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),         // 8: miruvor.pd.v1.ReplicaReport
-	(*FollowerProgress)(nil),      // 9: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),            // 10: miruvor.pd.v1.SealReport
-	(*SnapshotProgress)(nil),      // 11: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),            // 12: miruvor.pd.v1.StoreStats
-	(*StoreProblem)(nil),          // 13: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),           // 14: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                // 15: miruvor.pd.v1.Orders
-	(*Order)(nil),                 // 16: miruvor.pd.v1.Order
-	(*Reserve)(nil),               // 17: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 18: miruvor.pd.v1.Form
-	(*Create)(nil),                // 19: miruvor.pd.v1.Create
-	(*Change)(nil),                // 20: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 21: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 22: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 23: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 24: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 25: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 26: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 27: miruvor.pd.v1.Unseal
-	(*RouteVersion)(nil),          // 28: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 29: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 30: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 31: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 32: miruvor.pd.v1.RouterReport
-	(*RouterAck)(nil),             // 33: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 34: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 35: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 36: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 37: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 38: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 39: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 40: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 41: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 42: miruvor.pd.v1.ShardStatus
-	(*ReplicaStatus)(nil),         // 43: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 44: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 45: miruvor.pd.v1.RecoverShardResponse
-	nil,                           // 46: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 47: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 48: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),          // 49: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 50: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 51: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 52: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 53: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 54: miruvor.meta.v1.HashRange
+	(*ForeignDriver)(nil),         // 3: miruvor.pd.v1.ForeignDriver
+	(*DiscoverResponse)(nil),      // 4: miruvor.pd.v1.DiscoverResponse
+	(*LeaderHint)(nil),            // 5: miruvor.pd.v1.LeaderHint
+	(*ClusterSettings)(nil),       // 6: miruvor.pd.v1.ClusterSettings
+	(*RegisterRequest)(nil),       // 7: miruvor.pd.v1.RegisterRequest
+	(*RegisterResponse)(nil),      // 8: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),         // 9: miruvor.pd.v1.ReplicaReport
+	(*FollowerProgress)(nil),      // 10: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),            // 11: miruvor.pd.v1.SealReport
+	(*SnapshotProgress)(nil),      // 12: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),            // 13: miruvor.pd.v1.StoreStats
+	(*StoreProblem)(nil),          // 14: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),           // 15: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                // 16: miruvor.pd.v1.Orders
+	(*Order)(nil),                 // 17: miruvor.pd.v1.Order
+	(*Reserve)(nil),               // 18: miruvor.pd.v1.Reserve
+	(*Form)(nil),                  // 19: miruvor.pd.v1.Form
+	(*Create)(nil),                // 20: miruvor.pd.v1.Create
+	(*Change)(nil),                // 21: miruvor.pd.v1.Change
+	(*PeerChange)(nil),            // 22: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),            // 23: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),              // 24: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                 // 25: miruvor.pd.v1.Admit
+	(*Discard)(nil),               // 26: miruvor.pd.v1.Discard
+	(*Seal)(nil),                  // 27: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                // 28: miruvor.pd.v1.Unseal
+	(*RouteVersion)(nil),          // 29: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                 // 30: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),    // 31: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),           // 32: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),          // 33: miruvor.pd.v1.RouterReport
+	(*RouterAck)(nil),             // 34: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 35: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 36: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 37: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 38: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 39: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 40: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 41: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 42: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 43: miruvor.pd.v1.ShardStatus
+	(*ReplicaStatus)(nil),         // 44: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 45: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 46: miruvor.pd.v1.RecoverShardResponse
+	nil,                           // 47: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 48: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 49: miruvor.meta.v1.Reads
+	(*metapb.Store)(nil),          // 50: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 51: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 52: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 53: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 54: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 55: miruvor.meta.v1.HashRange
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
-	32, // 0: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	47, // 1: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	48, // 2: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	46, // 3: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	5,  // 4: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	49, // 5: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	0,  // 6: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	50, // 7: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	51, // 8: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	11, // 9: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	11, // 10: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	52, // 11: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	9,  // 12: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	10, // 13: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	13, // 14: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	6,  // 15: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	8,  // 16: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	12, // 17: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	16, // 18: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	49, // 19: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	53, // 20: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	17, // 21: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	18, // 22: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	19, // 23: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	20, // 24: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	22, // 25: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	23, // 26: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	25, // 27: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	24, // 28: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	26, // 29: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	27, // 30: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	52, // 31: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	21, // 32: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	1,  // 33: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	52, // 34: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	54, // 35: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	50, // 36: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	51, // 37: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	28, // 38: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	28, // 39: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	29, // 40: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	49, // 41: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	32, // 42: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	5,  // 43: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	32, // 44: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	36, // 45: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	39, // 46: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	49, // 47: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	12, // 48: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	42, // 49: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	53, // 50: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	29, // 51: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	43, // 52: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	8,  // 53: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	2,  // 54: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	6,  // 55: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	14, // 56: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	30, // 57: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	32, // 58: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	34, // 59: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	37, // 60: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	40, // 61: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	44, // 62: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	2,  // 63: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	3,  // 64: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	7,  // 65: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	15, // 66: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	31, // 67: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	33, // 68: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	35, // 69: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	38, // 70: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	41, // 71: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	45, // 72: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	3,  // 73: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	64, // [64:74] is the sub-list for method output_type
-	54, // [54:64] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	3,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
+	33, // 1: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	48, // 2: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	49, // 3: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	47, // 4: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	6,  // 5: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	50, // 6: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	0,  // 7: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	51, // 8: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	52, // 9: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	12, // 10: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	12, // 11: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	53, // 12: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	10, // 13: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	11, // 14: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	14, // 15: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	7,  // 16: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	9,  // 17: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	13, // 18: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	17, // 19: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	50, // 20: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	54, // 21: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	18, // 22: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	19, // 23: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	20, // 24: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	21, // 25: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	23, // 26: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	24, // 27: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	26, // 28: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	25, // 29: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	27, // 30: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	28, // 31: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	53, // 32: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	22, // 33: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	1,  // 34: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	53, // 35: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	55, // 36: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	51, // 37: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	52, // 38: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	29, // 39: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	29, // 40: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	30, // 41: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	50, // 42: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	33, // 43: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	6,  // 44: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	33, // 45: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	37, // 46: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	40, // 47: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	50, // 48: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	13, // 49: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	43, // 50: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	54, // 51: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	30, // 52: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	44, // 53: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	9,  // 54: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	2,  // 55: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,  // 56: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	15, // 57: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	31, // 58: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	33, // 59: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	35, // 60: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	38, // 61: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	41, // 62: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	45, // 63: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	2,  // 64: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	4,  // 65: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	8,  // 66: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	16, // 67: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	32, // 68: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	34, // 69: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	36, // 70: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	39, // 71: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	42, // 72: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	46, // 73: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	4,  // 74: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	65, // [65:75] is the sub-list for method output_type
+	55, // [55:65] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -3759,7 +3829,7 @@ func file_pdpb_pd_proto_init() {
 	if File_pdpb_pd_proto != nil {
 		return
 	}
-	file_pdpb_pd_proto_msgTypes[14].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[15].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -3777,7 +3847,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

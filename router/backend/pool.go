@@ -30,6 +30,9 @@ type Config struct {
 	MaxQueueDelay time.Duration
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
+	// Cluster returns the router's cluster when a store is first called. Stores of
+	// other clusters refuse the connection. Nil means no check.
+	Cluster func() ident.ClusterID
 	// Sent is told the number of calls in each message. It may be nil.
 	Sent func(calls int)
 	// Log receives the cause of each outage once. Nil means silence.
@@ -45,6 +48,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Credentials == nil {
 		c.Credentials = insecure.NewCredentials()
+	}
+	if c.Cluster == nil {
+		c.Cluster = func() ident.ClusterID { return 0 }
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -192,7 +198,7 @@ func newStore(id ident.StoreID, addr string, c Config) (*store, error) {
 }
 
 func (s *store) add(id ident.StoreID, c Config) error {
-	shards := kvpb.NewShardsClient(hop.Caller{Address: s.addr, Credentials: c.Credentials})
+	shards := kvpb.NewShardsClient(hop.Caller{Address: s.addr, Credentials: c.Credentials, Cluster: c.Cluster()})
 	stream, err := callstream.New(callstream.Config{
 		Open:          func(ctx context.Context) (callstream.Wire, error) { return shards.Serve(ctx) },
 		MaxBackoff:    callstream.MaxRedial,

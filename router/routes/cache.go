@@ -37,6 +37,15 @@ type Cache struct {
 // Table is the current belief, nil if there is none yet.
 func (c *Cache) Table() *Table { return c.table.Load() }
 
+// Cluster is the cluster of the first table and of all later ones. It is zero
+// while there is no table.
+func (c *Cache) Cluster() ident.ClusterID {
+	if t := c.Table(); t != nil {
+		return t.Cluster
+	}
+	return 0
+}
+
 // Watch follows the source until ctx ends. Each table that the source brings is
 // shown to learned, from one goroutine.
 func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), log *slog.Logger) {

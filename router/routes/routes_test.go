@@ -288,3 +288,15 @@ func TestReadySaysWhatIsMissing(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRoutesOfAnotherClusterAreRejected(t *testing.T) {
+	for _, whole := range []bool{true, false} {
+		c := learn(t, belief{1, 1, 1})
+		before := c.Table()
+		u := full(belief{2, 2, 2})
+		u.Cluster, u.Full = 8, whole
+		if err := c.Apply(u); err == nil || c.Table() != before {
+			t.Errorf("full=%v: got %v and a table of cluster %v", whole, err, c.Cluster())
+		}
+	}
+}

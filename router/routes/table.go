@@ -72,6 +72,9 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers}
 	believed := map[ident.ShardID]*Route{}
 	if t != nil {
+		if t.Cluster.Conflicts(next.Cluster) {
+			return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
+		}
 		for _, r := range t.routes {
 			believed[r.Shard] = r
 		}

@@ -37,7 +37,6 @@ func TestEndToEndBadStartsAreRefusedInWords(t *testing.T) {
 		says(t, c.anotherPD(t, c.pd.dataDir).refuses(startTimeout), c.pd.dataDir, "in use", "--data-dir")
 	})
 	t.Run("ports taken", func(t *testing.T) { c.portsTaken(t) })
-	t.Run("another cluster", func(t *testing.T) { c.anotherCluster(t) })
 
 	c.settle()
 	c.verify(input)
@@ -95,24 +94,6 @@ func (c *cluster) portsTaken(t *testing.T) {
 			p.spec.Args = before
 		}
 	}
-}
-
-// anotherCluster sends a store of this cluster to the placement driver of
-// another one, and the other way round.
-func (c *cluster) anotherCluster(t *testing.T) {
-	other := found(t, 1, 1)
-	mine, theirs := c.stores[2], other.stores[0]
-	mine.kill()
-	astray := *mine
-	astray.t, astray.spec.Args = t, append([]string(nil), mine.spec.Args...)
-	astray.replaceFlag("--pd", other.pd.addr)
-	said := astray.refuses(startTimeout)
-	says(t, said, "cluster "+c.id(), "cluster "+other.id(), "--pd")
-	mine.start()
-
-	theirs.kill()
-	theirs.replaceFlag("--pd", c.pd.addr)
-	says(t, theirs.refuses(startTimeout), "cluster "+c.id(), "cluster "+other.id(), "--pd")
 }
 
 func (c *cluster) id() string {

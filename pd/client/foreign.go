@@ -1,0 +1,137 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A placement driver that starts with an empty directory creates a new cluster
+// at the address of the old one. So a client that knows its cluster sends the
+// cluster ID with every call, and a driver of another cluster refuses the call.
+// Drivers of older releases ignore the ID, so the client also checks the answers.
+
+// Metadata keys that identify the caller.
+const (
+	clusterKey = "miruvor-cluster"
+	memberKey  = "miruvor-member-bin"
+)
+
+// Caller is what a call says about its sender.
+type Caller struct {
+	Cluster ident.ClusterID // zero if the sender does not know it
+	Member  string          // see Options.Member
+}
+
+// CallerOf returns the sender of an incoming call.
+func CallerOf(ctx context.Context) (c Caller) {
+	if v := metadata.ValueFromIncomingContext(ctx, clusterKey); len(v) > 0 {
+		id, _ := strconv.ParseUint(v[0], 16, 64) // a malformed ID counts as none
+		c.Cluster = ident.ClusterID(id)
+	}
+	if v := metadata.ValueFromIncomingContext(ctx, memberKey); len(v) > 0 {
+		c.Member = v[0]
+	}
+	return c
+}
+
+// Outgoing adds the caller to the metadata of outgoing calls.
+func (c Caller) Outgoing(ctx context.Context) context.Context {
+	if c.Cluster == 0 {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, clusterKey, c.Cluster.String(), memberKey, c.Member)
+}
+
+// Bind ties the client to a cluster: from now on it skips placement drivers of
+// other clusters. Only the first ID other than zero counts.
+func (c *Client) Bind(cluster ident.ClusterID) {
+	if cluster != 0 && c.cluster.CompareAndSwap(0, uint64(cluster)) {
+		close(c.bound)
+	}
+}
+
+func (c *Client) caller() Caller {
+	return Caller{Cluster: ident.ClusterID(c.cluster.Load()), Member: c.options.Member}
+}
+
+// ForeignError means that a placement driver belongs to another cluster than the
+// caller.
+type ForeignError struct {
+	Driver, Caller ident.ClusterID
+}
+
+func (e *ForeignError) Error() string {
+	return fmt.Sprintf("wrong cluster: this placement driver belongs to cluster %v, not to cluster %v; "+
+		"if it has lost its data directory, stop it and restore the directory (docs/operations/lost-quorum.md), "+
+		"otherwise correct --pd of the stores and routers and restart them", e.Driver, e.Caller)
+}
+
+// Refusal is the error as a placement driver sends it.
+func (e *ForeignError) Refusal() error {
+	st := status.New(codes.FailedPrecondition, e.Error())
+	if detailed, err := st.WithDetails(&pdpb.ForeignDriver{Cluster: uint64(e.Driver)}); err == nil {
+		st = detailed
+	}
+	return st.Err()
+}
+
+func isForeign(err error) bool { return errors.As(err, new(*ForeignError)) }
+
+// checkAnswer returns a ForeignError if an answer names another cluster.
+func (c Caller) checkAnswer(answer any) error {
+	named, ok := answer.(interface{ GetCluster() uint64 })
+	if !ok || !c.Cluster.Conflicts(ident.ClusterID(named.GetCluster())) {
+		return nil
+	}
+	return &ForeignError{Driver: ident.ClusterID(named.GetCluster()), Caller: c.Cluster}
+}
+
+// checkDetails turns the Refusal of a ForeignError back into the ForeignError.
+func (c Caller) checkDetails(err error) error {
+	for _, detail := range status.Convert(err).Details() {
+		if foreign := c.checkAnswer(detail); foreign != nil {
+			return foreign
+		}
+	}
+	return err
+}
+
+// CheckRefusal decides whether the error of a call is final. A refusal ends a
+// store or router, so it stays a refusal only if its sender, asked by discover,
+// is a placement driver of the caller's cluster.
+func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse, error)) error {
+	err = c.checkDetails(err)
+	if !Refused(err) || c.Cluster == 0 || c.Member == "" {
+		return err
+	}
+	sender, _ := discover() // without an answer the cluster is zero
+	if foreign := c.checkAnswer(sender); foreign != nil {
+		return foreign
+	}
+	if sender.GetCluster() == 0 {
+		return fmt.Errorf("ignoring a refusal from a server that is not known to be a placement driver of cluster %v: %s", c.Cluster, plain(err))
+	}
+	return err
+}
+
+// identify asks a placement driver for its cluster. Routers do not serve the call.
+func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
+	defer cancel()
+	// The context of a stream may date from before Bind.
+	caller := c.caller()
+	found, err := pdpb.NewPDClient(at.conn).Discover(caller.Outgoing(metadata.NewOutgoingContext(ctx, nil)), req)
+	if err != nil {
+		return nil, caller.checkDetails(err)
+	}
+	return found, caller.checkAnswer(found)
+}

@@ -1,0 +1,80 @@
+package pd
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// checkUnary refuses unary calls that are meant for another cluster.
+func (s *Server) checkUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if err := s.checkCall(ctx, info.FullMethod); err != nil {
+		return nil, err
+	}
+	return handle(ctx, req)
+}
+
+// checkStream refuses streams that are meant for another cluster.
+func (s *Server) checkStream(srv any, in grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	if err := s.checkCall(in.Context(), info.FullMethod); err != nil {
+		return err
+	}
+	return handle(srv, in)
+}
+
+func (s *Server) checkCall(ctx context.Context, method string) error {
+	if t := s.leading(); t != nil {
+		return t.checkCaller(client.CallerOf(ctx))
+	}
+	if needsLeader(method) {
+		return s.notLeader() // a term that begins right now must not serve the call unchecked
+	}
+	return nil
+}
+
+// checkStore is checkCaller for stores of older releases, which name their
+// cluster only in their identity. A refusal would stop such a store; Unavailable
+// makes it log the cause and try its next placement driver.
+func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
+	err := t.checkCaller(client.Caller{Cluster: ident.ClusterID(identity.GetCluster()), Member: "store at " + identity.GetAddr()})
+	if err != nil {
+		return status.Error(codes.Unavailable, status.Convert(err).Message())
+	}
+	return nil
+}
+
+// checkCaller refuses a caller of another cluster. It records stores and routers
+// for cluster health.
+func (t *term) checkCaller(c client.Caller) error {
+	if !t.cluster.ID.Conflicts(c.Cluster) {
+		return nil
+	}
+	first := false
+	if c.Member != "" {
+		t.see(func(v *cluster.View) { first = v.NoteForeignMember(c.Member, c.Cluster, time.Now()) })
+	}
+	if first {
+		t.log.Warn("refused a member of another cluster; see miructl cluster health", "member", c.Member, "its_cluster", c.Cluster, "cluster", t.cluster.ID)
+		t.routes.ring()
+	}
+	return (&client.ForeignError{Driver: t.cluster.ID, Caller: c.Cluster}).Refusal()
+}
+
+// checkNotLost sends a router that does not know its cluster yet on to its next
+// placement driver, instead of letting it wait here for shards that may never come.
+func (t *term) checkNotLost() error {
+	var lost bool
+	t.see(func(v *cluster.View) { lost = v.MayHaveLostData() })
+	if lost {
+		return status.Error(codes.Unavailable, "this placement driver has no shards and has probably lost its data directory: see miructl cluster health")
+	}
+	return nil
+}
