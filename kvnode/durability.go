@@ -50,6 +50,10 @@ func (n *Node) stalled() bool {
 
 // suspect asks the engine whether it lost what it had synced, if it can tell.
 func (n *Node) suspect() error {
+	if e, ok := n.engine.(interface{ LogGap() string }); ok && e.LogGap() != "" {
+		n.config.Log.Warn("the write-ahead logs of the database had a gap, as after a power cut; "+
+			"the commits behind it were discarded, and the replicas catch up from there", "data", n.config.DataDir, "gap", e.LogGap())
+	}
 	e, ok := n.engine.(interface{ Regressed() error })
 	if !ok {
 		return nil

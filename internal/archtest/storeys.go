@@ -30,6 +30,7 @@ var neighbours = map[string][]string{
 	"shard/engine/mem": {"shard/engine"},
 	"shard/raftlog":    {"shard/engine"},
 
+	"kvnode/rocks": {"kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
 	"pd/placement": {"pd/cluster"},

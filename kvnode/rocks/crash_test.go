@@ -54,6 +54,9 @@ func survived(t *testing.T, dir string, committed int) int {
 		t.Fatal(err)
 	}
 	defer closeEngine(t, e)
+	if e.LogGap() != "" || e.Regressed() != nil {
+		t.Fatalf("a kill left the gap %q: %v", e.LogGap(), e.Regressed())
+	}
 	if len(e.Spaces()) < 3 {
 		return 0 // killed before it had its spaces
 	}

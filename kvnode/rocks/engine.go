@@ -23,6 +23,7 @@ type Engine struct {
 	hot     *hot
 	// regressed says what Open found missing of what was synced.
 	regressed error
+	gap       string // see LogGap
 
 	emptying sync.Mutex   // held by who empties a family, which takes its time
 	making   sync.Mutex   // one maker or dropper of families at a time

@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // After damage to its log RocksDB opens without an error and with less than was
@@ -24,6 +28,10 @@ type mark struct {
 	noted uint64 // the sequence number in it
 }
 
+// lostInGap is noted in place of a sequence number when a gap in the logs has
+// taken synced commits. No database reaches it, so every Open reports the loss.
+const lostInGap = math.MaxUint64
+
 // A slot is turn, sequence number and checksum. The two lie in different
 // sectors.
 const (
@@ -38,6 +46,10 @@ func openMark(dir string) (*mark, error) {
 	f, err := os.OpenFile(markPath(dir), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("rocks: open the note of what was synced: %w", err)
+	}
+	if err := durable.SyncDir(filepath.Dir(f.Name())); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("rocks: persist the name of %s: %w", f.Name(), err)
 	}
 	m := &mark{file: f}
 	for i := range int64(2) {
@@ -83,7 +95,10 @@ func (e *Engine) checkMark() error {
 		return err
 	}
 	e.mark = m
-	if latest := e.db.GetLatestSequenceNumber(); latest < m.noted {
+	switch latest := e.db.GetLatestSequenceNumber(); {
+	case m.noted == lostInGap:
+		e.regressed = fmt.Errorf("the write-ahead logs of RocksDB in %s had a gap in synced commits", e.config.Dir)
+	case latest < m.noted:
 		e.regressed = fmt.Errorf("RocksDB in %s opened at sequence number %d, and %d was synced", e.config.Dir, latest, m.noted)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
+	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -46,7 +47,7 @@ func openUntended(c Config) (*Engine, error) {
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("rocks: %w", err)
 	}
-	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, openError(c.Dir, err)
 	}
 	if err := checkRoom(c); err != nil {
@@ -56,9 +57,13 @@ func openUntended(c Config) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
+	gap, err := trimLogs(c.Dir)
+	if err != nil {
+		return nil, err
+	}
 	e := &Engine{
 		config: c, options: newOptions(c), spaces: map[engine.Space]*family{},
-		closing: make(chan struct{}), hot: newHot(c.HotBytes),
+		closing: make(chan struct{}), hot: newHot(c.HotBytes), gap: gap,
 	}
 	if err := e.open(names); err != nil {
 		e.options.destroy()

@@ -1,0 +1,86 @@
+package rocks
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/kvnode/rocks/wal"
+)
+
+// trimLogs makes RocksDB's recovery end at the first gap of its write-ahead logs
+// (RECOVERY R39a). It runs before the database is opened, and describes the gap
+// if there was one.
+//
+// A gap in unsynced commits is an ordinary power cut: the Raft log or the group
+// supplies them again. A gap in synced commits makes the store regressed.
+func trimLogs(dir string) (gap string, err error) {
+	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	// Whole logs need no lock. Any other result may come from a process that is
+	// writing them, so it counts only when it is repeated under the lock.
+	if prefix, err := wal.Scan(dir); err == nil && prefix.Whole() {
+		return "", nil
+	}
+	lock, err := lockDatabase(dir)
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	prefix, err := wal.Scan(dir)
+	if errors.Is(err, wal.ErrFormat) {
+		return "", fmt.Errorf("%w: run the version that wrote it: %w", ErrNewerFormat, err)
+	}
+	if err != nil {
+		return "", fmt.Errorf("rocks: check the write-ahead logs in %s: %w", dir, err)
+	}
+	if err := recordLoss(dir, prefix); err != nil {
+		return "", err
+	}
+	if err := prefix.Trim(); err != nil {
+		return "", fmt.Errorf("rocks: trim the write-ahead logs in %s (%s): %w", dir, prefix.Gap, err)
+	}
+	return prefix.Gap, nil
+}
+
+// lockDatabase takes RocksDB's own lock until the file is closed.
+func lockDatabase(dir string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, openError(dir, err)
+	}
+	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
+	if err == nil {
+		return f, nil
+	}
+	f.Close()
+	if errors.Is(err, unix.EAGAIN) {
+		return nil, fmt.Errorf("%w: %s has %s open: stop it, or give this node a directory of its own", ErrLocked, holder(dir), dir)
+	}
+	return nil, fmt.Errorf("rocks: lock %s: %w", dir, err)
+}
+
+// recordLoss persists that synced commits are missing, before trimming removes
+// the evidence.
+func recordLoss(dir string, prefix wal.Prefix) error {
+	m, err := openMark(dir)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	if !prefix.LostSynced(m.noted) {
+		return nil
+	}
+	if err := m.note(lostInGap); err != nil {
+		return fmt.Errorf("rocks: record in %s that synced data was lost: %w", markPath(dir), err)
+	}
+	return nil
+}
+
+// LogGap describes the gap in the write-ahead logs at which Open ended the
+// recovery, "" if there was none.
+func (e *Engine) LogGap() string { return e.gap }

@@ -1,0 +1,175 @@
+package wal
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// manifest is what RocksDB's MANIFEST file says about the logs.
+type manifest struct {
+	minLog     uint64            // logs below it are obsolete
+	familyLogs map[uint64]uint64 // the oldest log that each column family needs
+	// flushedAt has the logs that a completed flush began. A flush syncs all
+	// earlier logs before it is recorded.
+	flushedAt map[uint64]bool
+	// ingested has the sequence numbers that make up a whole table. An ingested
+	// table takes one, without a log record, if it overlaps deleted keys.
+	ingested map[uint64]bool
+}
+
+func newManifest() *manifest {
+	return &manifest{familyLogs: map[uint64]uint64{}, flushedAt: map[uint64]bool{}, ingested: map[uint64]bool{}}
+}
+
+func readManifest(dir string) (*manifest, error) {
+	current, err := os.ReadFile(filepath.Join(dir, "CURRENT"))
+	if err != nil {
+		return nil, err
+	}
+	m := newManifest()
+	_, _, err = readRecords(filepath.Join(dir, strings.TrimSpace(string(current))), m.apply)
+	return m, err
+}
+
+// firstLive is the lowest log number that RocksDB replays.
+func (m *manifest) firstLive() uint64 {
+	if len(m.familyLogs) == 0 {
+		return m.minLog
+	}
+	return max(m.minLog, slices.Min(slices.Collect(maps.Values(m.familyLogs))))
+}
+
+// flushedAfter reports whether a flush has synced the whole of a log.
+func (m *manifest) flushedAfter(log uint64) bool {
+	for at := range m.flushedAt {
+		if at > log {
+			return true
+		}
+	}
+	return false
+}
+
+// skipIngested returns the first sequence number from next on that no ingested
+// table accounts for.
+func (m *manifest) skipIngested(next uint64) uint64 {
+	for m.ingested[next] {
+		next++
+	}
+	return next
+}
+
+// Field tags of a manifest record (a VersionEdit).
+const (
+	tagComparator    = 1
+	tagLog           = 2
+	tagNextFile      = 3
+	tagLastSequence  = 4
+	tagCompactCursor = 5
+	tagDeletedTable  = 6
+	tagPreviousLog   = 9
+	tagMinLog        = 10
+	tagNewTable      = 103
+	tagFamily        = 200
+	tagAddFamily     = 201
+	tagDropFamily    = 202
+	tagMaxFamily     = 203
+	tagAtomicGroup   = 300
+	tagIgnorableBit  = 1 << 13
+
+	tagEndOfTable = 1 // ends the optional fields of a new table
+)
+
+// apply adds one record of the manifest.
+func (m *manifest) apply(record []byte) error {
+	var family, log uint64
+	var dropped, addsTable, isChange bool
+	f := fields{rest: record}
+	for len(f.rest) > 0 {
+		switch tag := f.number(); tag {
+		case tagFamily:
+			family = f.number()
+		case tagLog:
+			log = f.number()
+		case tagMinLog:
+			m.minLog = max(m.minLog, f.number())
+		case tagDropFamily:
+			dropped = true
+		case tagNewTable:
+			addsTable = true
+			m.addTable(&f)
+		case tagNextFile:
+			isChange = true // the summary that begins a manifest lacks this field
+			f.number()
+		case tagLastSequence, tagPreviousLog, tagMaxFamily, tagAtomicGroup:
+			f.number()
+		case tagDeletedTable:
+			f.number()
+			f.number()
+		case tagCompactCursor:
+			f.number()
+			f.skipString()
+		case tagComparator, tagAddFamily:
+			f.skipString()
+		default:
+			if tag&tagIgnorableBit == 0 {
+				return fmt.Errorf("%w: manifest field %d", ErrFormat, tag)
+			}
+			f.skipString()
+		}
+	}
+	if f.short {
+		return fmt.Errorf("%w: a manifest record ends inside a field", ErrFormat)
+	}
+	m.familyLogs[family] = max(m.familyLogs[family], log)
+	if dropped {
+		delete(m.familyLogs, family)
+	}
+	if isChange && addsTable && log > 0 {
+		m.flushedAt[log] = true
+	}
+	return nil
+}
+
+func (m *manifest) addTable(f *fields) {
+	f.number()     // level
+	f.number()     // file number
+	f.number()     // size
+	f.skipString() // smallest key
+	f.skipString() // largest key
+	if smallest, largest := f.number(), f.number(); smallest == largest && largest > 0 {
+		m.ingested[largest] = true
+	}
+	for !f.short && f.number() != tagEndOfTable {
+		f.skipString()
+	}
+}
+
+// fields reads varints and length-prefixed strings.
+type fields struct {
+	rest  []byte
+	short bool // a read went past the end
+}
+
+func (f *fields) number() uint64 {
+	value, n := binary.Uvarint(f.rest)
+	if n <= 0 {
+		f.rest, f.short = nil, true
+		return 0
+	}
+	f.rest = f.rest[n:]
+	return value
+}
+
+func (f *fields) skipString() {
+	length := f.number()
+	if length > uint64(len(f.rest)) {
+		f.rest, f.short = nil, true
+		return
+	}
+	f.rest = f.rest[length:]
+}

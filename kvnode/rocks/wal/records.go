@@ -1,0 +1,108 @@
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/bits"
+	"os"
+)
+
+// Logs and manifests share one format. A file consists of blocks, and a record
+// is split into fragments that do not cross a block boundary. The header of a
+// fragment is a checksum (4 bytes), a length (2) and a type (1).
+const (
+	blockBytes  = 32 << 10
+	headerBytes = 7
+
+	fullFragment   = 1
+	firstFragment  = 2
+	middleFragment = 3
+	lastFragment   = 4
+)
+
+// ErrFormat means that a file has valid checksums and content that this package
+// cannot parse.
+var ErrFormat = errors.New("unknown format")
+
+// ending says what follows the last intact record of a file.
+type ending int
+
+const (
+	endOfFile ending = iota
+	zeros            // RocksDB skips them silently
+	corrupt          // RocksDB ends its recovery here
+)
+
+// recordReader assembles records from the blocks of one file.
+type recordReader struct {
+	visit   func(record []byte) error
+	record  []byte
+	partial bool  // record lacks its last fragment
+	intact  int64 // offset behind the last complete record
+}
+
+// readRecords visits the records of a file up to the first damage, and returns
+// the offset behind the last one. A record is valid only during its visit.
+func readRecords(path string, visit func(record []byte) error) (int64, ending, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer f.Close()
+	r := recordReader{visit: visit}
+	block := make([]byte, blockBytes)
+	for offset := int64(0); ; offset += blockBytes {
+		n, err := f.ReadAt(block, offset)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, 0, err
+		}
+		end, err := r.readBlock(block[:n], offset)
+		if err != nil {
+			return 0, 0, fmt.Errorf("%s at offset %d: %w", path, r.intact, err)
+		}
+		if end != endOfFile || n < blockBytes {
+			return r.intact, end, nil
+		}
+	}
+}
+
+func (r *recordReader) readBlock(block []byte, offset int64) (ending, error) {
+	at := 0
+	for len(block)-at >= headerBytes { // fewer bytes pad a full block
+		length, kind := int(binary.LittleEndian.Uint16(block[at+4:])), block[at+6]
+		next := at + headerBytes + length
+		switch {
+		case kind == 0 && length == 0:
+			return zeros, nil
+		case next > len(block) || binary.LittleEndian.Uint32(block[at:]) != checksum(block[at+6:next]):
+			return corrupt, nil
+		case kind < fullFragment || kind > lastFragment:
+			return 0, fmt.Errorf("%w: record type %d", ErrFormat, kind)
+		case r.partial != (kind == middleFragment || kind == lastFragment):
+			return corrupt, nil
+		}
+		r.record = append(r.record, block[at+headerBytes:next]...)
+		r.partial, at = kind == firstFragment || kind == middleFragment, next
+		if r.partial {
+			continue
+		}
+		if err := r.visit(r.record); err != nil {
+			return 0, err
+		}
+		r.record, r.intact = r.record[:0], offset+int64(at)
+	}
+	if len(block) < blockBytes && (at < len(block) || r.partial) {
+		return corrupt, nil
+	}
+	return endOfFile, nil
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// checksum is the masked CRC-32C that RocksDB stores.
+func checksum(data []byte) uint32 {
+	return bits.RotateLeft32(crc32.Checksum(data, castagnoli), 17) + 0xa282ead8
+}
