@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
@@ -28,6 +29,11 @@ func Open(o Options) (*Dir, error) {
 	}
 	if err := makePrivate(o.Path); err != nil {
 		return nil, err
+	}
+	if o.Disk {
+		if err := durable.SyncParents(o.Path); err != nil {
+			return nil, fmt.Errorf("persist the name of the raft log directory: %w", err)
+		}
 	}
 	lock, err := lockDir(o.Path)
 	if err != nil {
@@ -112,7 +118,8 @@ func (d *Dir) remove(goes func(fileName) bool) error {
 	return errors.Join(errs...)
 }
 
-// removeFile removes a file that may be gone already.
+// removeFile removes a file that may be gone already. The removal is not synced:
+// the store's record no longer names the file, so it may come back.
 func removeFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove a segment file that is no longer needed: %w", err)

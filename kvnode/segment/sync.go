@@ -2,9 +2,10 @@ package segment
 
 import (
 	"fmt"
-	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // On a disk a record counts when it is synced, and the published length says
@@ -53,16 +54,7 @@ func (u *Unkept) Sync() error {
 	if u.dir == "" {
 		return nil
 	}
-	return syncDir(u.dir)
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("sync the raft log directory: %w", err)
-	}
-	defer dir.Close()
-	if err := dir.Sync(); err != nil {
+	if err := durable.SyncDir(u.dir); err != nil {
 		return fmt.Errorf("sync the raft log directory: %w", err)
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // aloneName is the file that a member leaves in its directory when it has gone on
@@ -19,7 +21,11 @@ const aloneName = "alone"
 func (c Config) dropsOthers() (bool, error) {
 	mark := filepath.Join(c.Dir, aloneName)
 	if !c.Alone {
-		if err := os.Remove(mark); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := os.Remove(mark)
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = durable.SyncDir(c.Dir) // a mark that came back would disable the next --alone
+		}
+		if err != nil {
 			return false, fmt.Errorf("forget that this placement driver went on alone: %w", err)
 		}
 		return false, nil

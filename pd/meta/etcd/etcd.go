@@ -104,6 +104,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place}
+	if err := syncDatabaseName(c.Dir); err != nil {
+		return nil, errors.Join(err, s.Close(ctx))
+	}
 	go s.settle(c)
 	return s, nil
 }

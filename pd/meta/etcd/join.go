@@ -119,6 +119,6 @@ func (c Config) replace(ctx context.Context, client *clientv3.Client, old *etcds
 
 // isNew reports whether the directory never belonged to a member.
 func (c Config) isNew() bool {
-	_, err := os.Stat(filepath.Join(c.Dir, "member"))
+	_, err := os.Stat(filepath.Join(c.Dir, "member", "wal"))
 	return errors.Is(err, os.ErrNotExist)
 }

@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"os"
 
+	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // What is wrong with the directory of a member. etcd itself waits for ever
@@ -19,7 +22,8 @@ var (
 // takePlace makes the directory and holds it until the file is closed. The
 // kernel gives it up with the process, however that ends.
 func takePlace(dir string) (*os.File, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	// etcd would make its inner directories without syncing their names.
+	if err := durable.MkdirAll(datadir.ToSnapDir(dir), 0o700); err != nil {
 		return nil, fmt.Errorf("make the directory of the embedded etcd: %w; choose another with --data-dir", err)
 	}
 	if err := checkRoom(dir); err != nil {
@@ -38,6 +42,15 @@ func takePlace(dir string) (*os.File, error) {
 		return nil, fmt.Errorf("%w: another process holds %s: stop it, or give this one its own with --data-dir", ErrInUse, dir)
 	}
 	return nil, fmt.Errorf("lock %s: %w", dir, err)
+}
+
+// syncDatabaseName persists the name of the database file that etcd makes at its
+// first start. Until then etcd could rebuild the file from its log.
+func syncDatabaseName(dir string) error {
+	if err := durable.SyncDir(datadir.ToSnapDir(dir)); err != nil {
+		return fmt.Errorf("persist the files of the embedded etcd: %w", err)
+	}
+	return nil
 }
 
 // checkRoom asks for a file of the log, which etcd makes ahead at every start.
