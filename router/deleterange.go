@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -39,6 +40,10 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, te
 	if table == nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
+	// With a token of another cluster the deletion starts over.
+	resumed = resumed && slices.ContainsFunc(table.Routes(), func(route *routes.Route) bool {
+		return resumeHash(table.Cluster, route.Range) == fromHash
+	})
 	start, end := bounds(r.Prefix, r.Start, r.End)
 	sweep := &deletion{server: s, ctx: ctx, tell: tell, request: r}
 	for _, route := range shardsOf(table, r.Prefix) {
@@ -101,7 +106,7 @@ func (x *deletion) shard(route *routes.Route, from, end []byte) error {
 		}
 		from = page.Next
 		progress := &kvpb.DeleteRangeResponse{
-			Deleted: x.deleted, NextPageToken: deleteToken(x.request, route.Range.First, from),
+			Deleted: x.deleted, NextPageToken: deleteToken(x.request, resumeHash(x.server.control.cache.Cluster(), route.Range), from),
 		}
 		if err := x.tell(progress); err != nil {
 			return err

@@ -1,9 +1,11 @@
 package router
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -14,9 +16,9 @@ import (
 //	format u8, checksum u32 of what was asked for, position
 //
 // The position of a scan is the last key that it showed; that of a range
-// deletion the first hash of a shard, and the key from which on it goes on.
+// deletion a hash within a shard (resumeHash), and the key at which it resumes.
 // Clients take tokens as they come; the checksum finds those that belong to
-// another call.
+// another call. A scan's token means the same in every cluster.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -60,7 +62,24 @@ func scanToken(r *kvpb.ScanRequest, last []byte) []byte { return token(scanCheck
 
 // lastKey is where the scan of a token ended.
 func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
-	return position(r.PageToken, scanChecksum(r))
+	last, d := position(r.PageToken, scanChecksum(r))
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	if d == nil && (bytes.Compare(last, start) < 0 || len(end) > 0 && bytes.Compare(last, end) >= 0) {
+		return nil, damagedToken()
+	}
+	return last, d
+}
+
+func damagedToken() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: begin anew")
+}
+
+// resumeHash names a shard in the token of a range deletion. Such a token claims
+// that earlier shards are done, which is true only in the cluster that issued it.
+// So the cluster ID selects one of the shard's hashes, of which there are at
+// least 2^20. Routers of older releases accept any of them, and issue the first.
+func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
+	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
 }
 
 func deleteChecksum(r *kvpb.DeleteRangeRequest) uint32 {
@@ -74,8 +93,9 @@ func deleteToken(r *kvpb.DeleteRangeRequest, hash partition.Hash, key []byte) []
 // deletedTo is where the range deletion of a token goes on.
 func deletedTo(r *kvpb.DeleteRangeRequest) (hash partition.Hash, key []byte, d *kvpb.ErrorDetail) {
 	at, d := position(r.PageToken, deleteChecksum(r))
-	if d == nil && len(at) < 4 {
-		d = kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: begin anew")
+	start, _ := bounds(r.Prefix, r.Start, r.End)
+	if d == nil && (len(at) < 4 || bytes.Compare(at[4:], start) < 0) {
+		d = damagedToken()
 	}
 	if d != nil {
 		return 0, nil, d

@@ -2,10 +2,41 @@ package router
 
 import (
 	"bytes"
+	"math"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
+
+// TokenInLastQuarter is the token that a cluster of four shards issues in the last one.
+func TokenInLastQuarter(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, key string) []byte {
+	return deleteToken(r, resumeHash(cluster, partition.Range{First: 3 << 30, Last: math.MaxUint32}), []byte(key))
+}
+
+func TestOlderRoutersFindTheShardOfAToken(t *testing.T) {
+	for _, shard := range []partition.Range{{Last: math.MaxUint32}, {First: 5, Last: 5}, {First: 1 << 20, Last: 2<<20 - 1}} {
+		for _, cluster := range []ident.ClusterID{0, 1, 1 << 20, math.MaxUint64} {
+			if hash := resumeHash(cluster, shard); !shard.Contains(hash) {
+				t.Errorf("cluster %v: %v is outside %v", cluster, hash, shard)
+			}
+		}
+	}
+}
+
+func TestATruncatedTokenNeverLeadsOutOfTheRange(t *testing.T) {
+	prefix, key := []byte("user/"), []byte("user/42")
+	for n := range len(key) + 1 {
+		scan, sweep := &kvpb.ScanRequest{Prefix: prefix}, &kvpb.DeleteRangeRequest{Prefix: prefix}
+		scan.PageToken, sweep.PageToken = scanToken(scan, key[:n]), deleteToken(sweep, 7, key[:n])
+		_, scanned := lastKey(scan)
+		_, _, swept := deletedTo(sweep)
+		if inside := n >= len(prefix); inside != (scanned == nil) || inside != (swept == nil) {
+			t.Errorf("position %q: scan %v, deletion %v", key[:n], scanned, swept)
+		}
+	}
+}
 
 // Whatever comes as a token is a position of this very call or is refused.
 func FuzzPageTokens(f *testing.F) {
