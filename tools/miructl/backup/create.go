@@ -12,6 +12,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -87,7 +88,7 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 	if err := c.manifest.write(dir); err != nil {
 		return Manifest{}, err
 	}
-	return c.manifest, syncDir(filepath.Dir(filepath.Clean(dir)))
+	return c.manifest, durable.SyncParents(dir)
 }
 
 // creation is a backup that is being written.

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // Format is the version of manifest and parts that this package writes. It
@@ -126,35 +128,8 @@ func (m Manifest) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := syncDir(dir); err != nil { // the names of the parts
+	if err := durable.SyncDir(dir); err != nil { // the names of the parts
 		return err
 	}
-	temporary := filepath.Join(dir, manifestName+".tmp")
-	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(text, '\n'))
-	if err == nil {
-		err = f.Sync()
-	}
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	if err == nil {
-		err = os.Rename(temporary, filepath.Join(dir, manifestName))
-	}
-	if err == nil {
-		err = syncDir(dir)
-	}
-	return err
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
+	return durable.WriteFile(filepath.Join(dir, manifestName), append(text, '\n'), 0o600)
 }
