@@ -4,7 +4,9 @@
 package version
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -12,7 +14,7 @@ import (
 
 // Set by the linker (see the Makefile), never by the program.
 var (
-	release = "dev"
+	release = ""
 	commit  = ""
 )
 
@@ -23,18 +25,37 @@ type Format struct {
 	Version uint32
 }
 
-// Release is the version that was built, "dev" outside of a release.
-func Release() string { return release }
+// Release is the version that was built, "dev" if the build did not know one.
+func Release() string { return cmp.Or(release, moduleVersion(buildInfo()), "dev") }
+
+// Module is the version to give "go install" for programs that match this one.
+func Module() string {
+	return cmp.Or(strings.TrimSuffix(moduleVersion(buildInfo()), "+dirty"), "latest")
+}
 
 // Commit is the source that was built, as far as the build knew it. It ends in
 // "-dirty" if the tree had changes of its own.
-func Commit() string {
-	if commit != "" {
-		return commit
+func Commit() string { return cmp.Or(commit, commitOf(buildInfo())) }
+
+func buildInfo() *debug.BuildInfo {
+	info, _ := debug.ReadBuildInfo()
+	return cmp.Or(info, new(debug.BuildInfo))
+}
+
+func moduleVersion(info *debug.BuildInfo) string {
+	if info.Main.Version == "(devel)" {
+		return ""
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
+	return info.Main.Version
+}
+
+// pseudoVersion matches the end of the version of an untagged commit. A build
+// by "go install path@version" has no other record of its commit.
+var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})$`)
+
+func commitOf(info *debug.BuildInfo) string {
+	if m := pseudoVersion.FindStringSubmatch(info.Main.Version); m != nil {
+		return m[1]
 	}
 	return fromSettings(info.Settings)
 }

@@ -37,3 +37,17 @@ func TestCommitComesFromTheBuild(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInstalledBinaryKnowsItsVersion(t *testing.T) {
+	const untagged = "v0.2.1-0.20260102030405-0123456789ab"
+	for stamped, want := range map[string][2]string{
+		"(devel)": {"", "unknown"},
+		"v0.2.0":  {"v0.2.0", "unknown"},
+		untagged:  {untagged, "0123456789ab"},
+	} {
+		info := &debug.BuildInfo{Main: debug.Module{Version: stamped}}
+		if got := [2]string{moduleVersion(info), commitOf(info)}; got != want {
+			t.Errorf("%s: got %q, want %q", stamped, got, want)
+		}
+	}
+}
