@@ -6,6 +6,7 @@
 package tlsconfig
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -89,7 +90,7 @@ func (f Files) addCertificate(config *tls.Config) error {
 	if f.Cert == "" || f.Key == "" {
 		return errors.New("tls: --tls-cert and --tls-key go together: set both or neither")
 	}
-	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	pair, err := f.keyPair()
 	if err != nil {
 		return fmt.Errorf("tls: load certificate %s with key %s: %w", f.Cert, f.Key, err)
 	}
@@ -97,8 +98,20 @@ func (f Files) addCertificate(config *tls.Config) error {
 	return nil
 }
 
+func (f Files) keyPair() (tls.Certificate, error) {
+	cert, err := readPEM(f.Cert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readPEM(f.Key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 func (f Files) authority() (*x509.CertPool, error) {
-	pem, err := os.ReadFile(f.CA)
+	pem, err := readPEM(f.CA)
 	if err != nil {
 		return nil, fmt.Errorf("tls: read the authority of --tls-ca: %w", err)
 	}
@@ -107,4 +120,14 @@ func (f Files) authority() (*x509.CertPool, error) {
 		return nil, fmt.Errorf("tls: %s (--tls-ca) holds no PEM certificate", f.CA)
 	}
 	return pool, nil
+}
+
+// readPEM refuses a file with a block that encoding/pem would silently skip. It
+// does not repair the text, because etcd reads the same files by itself.
+func readPEM(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if bytes.Contains(text, []byte("\ufeff-----BEGIN")) || bytes.Contains(text, []byte("-\x00B\x00E\x00G\x00I\x00N")) {
+		return nil, fmt.Errorf("%s has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark", path)
+	}
+	return text, err
 }

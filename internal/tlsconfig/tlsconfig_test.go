@@ -85,6 +85,28 @@ func TestErrorsNameTheFlagOrTheFile(t *testing.T) {
 	}
 }
 
+func TestFilesSavedOnWindowsLoadOrNameTheCause(t *testing.T) {
+	files := newAuthority(t).files
+	for _, path := range []*string{&files.CA, &files.Cert, &files.Key} {
+		original, err := os.ReadFile(*path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		*path = filepath.Join(t.TempDir(), "saved.pem")
+		crlf := strings.ReplaceAll(string(original), "\n", "\r\n")
+		utf16 := "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00"
+		for _, text := range []string{"\ufeff" + crlf, crlf + "\ufeff" + crlf, utf16, crlf} {
+			if err := os.WriteFile(*path, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			_, err := files.Server()
+			if (err == nil) != (text == crlf) || err != nil && !strings.Contains(err.Error(), *path+" has a byte order mark") {
+				t.Errorf("%.30q: %v", text, err)
+			}
+		}
+	}
+}
+
 // shake runs one handshake and lets the client read a byte, for in TLS 1.3 a
 // client learns only then that the server refused its certificate.
 func shake(t *testing.T, server, client tlsconfig.Files) error {

@@ -38,7 +38,7 @@ func openRecords(cmd *cobra.Command, path string, o kvtext.Options) (recordFile,
 	}
 	if err := checkRecords(cmd.Context(), kvtext.NewReader(rest, o)); err != nil {
 		closeSource()
-		return recordFile{}, fmt.Errorf("%w\nNothing was written.", err)
+		return recordFile{}, fmt.Errorf("nothing was written: %w", err)
 	}
 	o.Warn = nil // the check has warned
 	return recordFile{kvtext.NewReader(source, o), rest.Size(), closeSource}, nil

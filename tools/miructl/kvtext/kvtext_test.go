@@ -95,7 +95,7 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 }
 
 func TestTheLastLineNeedsNoNewlineAndEmptyLinesAreSkipped(t *testing.T) {
-	r := kvtext.NewReader(strings.NewReader("a\t1\n\n\nb\t"), kvtext.Options{})
+	r := kvtext.NewReader(strings.NewReader("a\t1\n\n  \nb\t"), kvtext.Options{})
 	first, err := r.Next()
 	if err != nil || string(first.Key) != "a" || r.Line() != 1 {
 		t.Fatalf("first: %q %v at line %d", first, err, r.Line())

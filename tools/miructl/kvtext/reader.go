@@ -96,6 +96,9 @@ func (r *Reader) skips(line []byte) bool {
 	if r.line == 1 && string(line) == "sep=\t" && (r.lines.windows || r.options.Format == TSV) {
 		return true // tells Excel the separator
 	}
+	if r.options.Format != Keys && len(bytes.TrimLeft(line, " ")) == 0 {
+		return true // looks empty, and is no record without a tab
+	}
 	return r.line < r.options.FromLine || len(bytes.TrimLeft(line, "\t")) == 0
 }
 
