@@ -82,8 +82,13 @@ func toBlockStyle(n *yaml.Node) {
 // grid prints rows under a header, in columns without lines. The columns named
 // in right hold numbers.
 func grid(out io.Writer, header table.Row, rows []table.Row, right ...string) {
-	t := table.NewWriter()
+	t := newGrid(header, rows, right...)
 	t.SetOutputMirror(out)
+	t.Render()
+}
+
+func newGrid(header table.Row, rows []table.Row, right ...string) table.Writer {
+	t := table.NewWriter()
 	t.SetStyle(table.Style{
 		Box: table.BoxStyle{PaddingRight: "   "},
 		Format: table.FormatOptions{
@@ -98,7 +103,7 @@ func grid(out io.Writer, header table.Row, rows []table.Row, right ...string) {
 	t.AppendHeader(header)
 	t.AppendRows(rows)
 	t.SuppressTrailingSpaces()
-	t.Render()
+	return t
 }
 
 // bytesText writes a size as people do: 0 B, 17.0 KiB, 3.2 GiB.

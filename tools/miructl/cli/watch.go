@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
@@ -23,8 +21,9 @@ func newWatch(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "watch", Short: "Show stores, shards, traffic and what is under way, live",
 		Long: `Show the cluster live, in the terminal: stores, shards by leader, traffic, operators
-under way, and what needs a person. q ends it, s shows the shards. Where the
-output is no terminal, or with -o json or yaml, it shows the cluster once.`,
+under way, and what needs a person. q ends it, s shows the shards, the arrow keys
+scroll. Where the output is no terminal, or with -o json or yaml, it shows the
+cluster once.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval < 100*time.Millisecond {
@@ -37,7 +36,7 @@ output is no terminal, or with -o json or yaml, it shows the cluster once.`,
 					return seen.err
 				}
 				view := seen.view()
-				return e.show(cmd, view, func(w io.Writer) { fmt.Fprint(w, seen.render(true)) })
+				return e.show(cmd, view, func(w io.Writer) { fmt.Fprint(w, seen.render(true, 0)) })
 			}
 			screen := &watchScreen{env: e, ctx: cmd.Context(), interval: interval}
 			_, err := tea.NewProgram(screen, tea.WithAltScreen(), tea.WithContext(cmd.Context()),
@@ -55,9 +54,10 @@ type watchScreen struct {
 	ctx      context.Context
 	interval time.Duration
 
-	seen   *sight
-	shards bool
-	height int
+	seen          *sight
+	shards        bool
+	width, height int // 0: not known
+	top           int // the first line shown
 }
 
 // Init implements tea.Model.
@@ -69,13 +69,17 @@ func (s *watchScreen) look() tea.Msg { return s.env.look(s.ctx, s.seen) }
 func (s *watchScreen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
-		s.height = msg.Height
+		s.width, s.height = msg.Width, msg.Height
 	case tea.KeyMsg:
 		switch msg.String() {
 		case "q", "ctrl+c", "esc":
 			return s, tea.Quit
 		case "s":
 			s.shards = !s.shards
+		case "down", "j":
+			s.top++
+		case "up", "k":
+			s.top--
 		}
 	case *sight:
 		s.seen = msg
@@ -93,11 +97,16 @@ func (s *watchScreen) View() string {
 	if s.seen == nil {
 		return "asking the placement driver ...\n"
 	}
-	lines := strings.Split(s.seen.render(s.shards), "\n")
-	if s.height > 1 && len(lines) > s.height-1 {
-		lines = append(lines[:s.height-2], "... the window is too low for the rest")
+	lines := strings.Split(strings.TrimRight(s.seen.render(s.shards, s.width), "\n"), "\n")
+	room, keys := len(lines), "q ends, s shows the shards"
+	if s.height > 1 {
+		room = min(room, s.height-1)
 	}
-	return strings.Join(lines, "\n") + "\nq ends, s shows the shards"
+	s.top = max(0, min(s.top, len(lines)-room))
+	if room < len(lines) {
+		keys += fmt.Sprintf(", arrows scroll (lines %d-%d of %d)", s.top+1, s.top+room, len(lines))
+	}
+	return strings.Join(lines[s.top:s.top+room], "\n") + "\n" + keys
 }
 
 // sight is the cluster as one look saw it.
@@ -151,57 +160,4 @@ func (s *sight) view() watchView {
 		v.Stores = append(v.Stores, viewStore(store))
 	}
 	return v
-}
-
-func (s *sight) render(shards bool) string {
-	var out bytes.Buffer
-	if s.err != nil {
-		fmt.Fprintf(&out, "%s  %v\n", s.at.Format(time.TimeOnly), s.err)
-		return out.String()
-	}
-	v := s.view()
-	fmt.Fprintf(&out, "%s  cluster %s: %s, %d of %d stores up, %d of %d shards led, %d fully replicated\n\n",
-		s.at.Format(time.TimeOnly), v.Cluster.Cluster, v.Cluster.Phase, v.Cluster.StoresUp, v.Cluster.StoresTotal,
-		v.Cluster.ShardsWithLeader, v.Cluster.ShardsTotal, v.Cluster.ShardsFullyReplicated)
-	s.renderStores(&out, v)
-	fmt.Fprintln(&out)
-	v.Operators.show(&out)
-	fmt.Fprintln(&out)
-	for _, f := range v.Cluster.Findings {
-		fmt.Fprintln(&out, "! "+f)
-	}
-	if len(v.Cluster.Findings) == 0 {
-		fmt.Fprintln(&out, "Nothing needs your attention.")
-	}
-	if shards {
-		fmt.Fprintln(&out)
-		shardsView{v.Shards}.show(&out)
-	}
-	return out.String()
-}
-
-func (s *sight) renderStores(out io.Writer, v watchView) {
-	traffic := map[uint64]trafficView{}
-	for _, t := range s.hot.Stores {
-		traffic[t.ID] = t
-	}
-	var rows []table.Row
-	for _, store := range v.Stores {
-		t := traffic[store.ID]
-		rows = append(rows, table.Row{
-			store.ID, store.Addr, store.State, store.Replicas, bar(store.Replicas, v), store.Leaders, rate(t.Reads), rate(t.Writes), bytesText(store.AvailableBytes),
-		})
-	}
-	grid(out, table.Row{"store", "addr", "state", "replicas", "", "leaders", "reads/s", "writes/s", "free"}, rows,
-		"store", "replicas", "leaders", "reads/s", "writes/s", "free")
-}
-
-// bar draws how much a store has beside the one that has most.
-func bar(n uint32, v watchView) string {
-	const width = 20
-	most := uint32(1)
-	for _, s := range v.Stores {
-		most = max(most, s.Replicas)
-	}
-	return strings.Repeat("#", int(n*width/most))
 }

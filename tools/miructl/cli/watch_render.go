@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// render lays the cluster out for a window of the given width; 0 means no
+// limit. Findings come first, so that a low window shows them.
+func (s *sight) render(shards bool, width int) string {
+	if s.err != nil {
+		return wrap(fmt.Sprintf("%s  %v\n", s.at.Format(time.TimeOnly), s.err), width)
+	}
+	var out strings.Builder
+	v := s.view()
+	c := v.Cluster
+	fmt.Fprintf(&out, "%s  cluster %s: %s\n", s.at.Format(time.TimeOnly), c.Cluster, c.Phase)
+	fmt.Fprintf(&out, "%d of %s up, %d of %s led, %d fully replicated\n\n",
+		c.StoresUp, plural.Of(c.StoresTotal, "store"), c.ShardsWithLeader, plural.Of(c.ShardsTotal, "shard"), c.ShardsFullyReplicated)
+	for _, f := range c.Findings {
+		fmt.Fprintln(&out, "! "+f)
+	}
+	if len(c.Findings) == 0 {
+		fmt.Fprintln(&out, "Nothing needs your attention.")
+	}
+	fmt.Fprintf(&out, "\n%s\n\n%s", s.renderStores(v.Stores, width), renderOperators(v.Operators, width))
+	if shards {
+		fmt.Fprintln(&out)
+		shardsView{v.Shards}.show(&out)
+	}
+	return wrap(out.String(), width)
+}
+
+// renderStores shortens the bars, then drops the addresses, until the table fits.
+func (s *sight) renderStores(stores []storeView, width int) string {
+	stores = slices.DeleteFunc(slices.Clone(stores), func(store storeView) bool {
+		return store.State == stateText(metapb.StoreState_STORE_STATE_REMOVED)
+	})
+	for _, bar := range []uint32{20, 8, 0} {
+		if t := s.storeTable(stores, bar, true); fits(t, width) {
+			return t
+		}
+	}
+	return s.storeTable(stores, 0, false)
+}
+
+// storeTable gives the store with the most replicas a bar of the given length.
+func (s *sight) storeTable(stores []storeView, bar uint32, addresses bool) string {
+	traffic := map[uint64]trafficView{}
+	for _, t := range s.hot.Stores {
+		traffic[t.ID] = t
+	}
+	most := uint32(1)
+	for _, store := range stores {
+		most = max(most, store.Replicas)
+	}
+	var rows []table.Row
+	for _, store := range stores {
+		if !addresses {
+			store.Addr = ""
+		}
+		t := traffic[store.ID]
+		rows = append(rows, table.Row{
+			store.ID, store.Addr, store.State, store.Replicas, strings.Repeat("#", int(store.Replicas*bar/most)),
+			store.Leaders, rate(t.Reads), rate(t.Writes), bytesText(store.AvailableBytes),
+		})
+	}
+	t := newGrid(table.Row{"store", "addr", "state", "replicas", "", "leaders", "reads/s", "writes/s", "free"}, rows,
+		"store", "replicas", "leaders", "reads/s", "writes/s", "free")
+	t.Style().Box.PaddingRight = "  "
+	t.SuppressEmptyColumns()
+	return t.Render()
+}
+
+// renderOperators uses a sentence per operation if the table does not fit.
+func renderOperators(v operatorsView, width int) string {
+	var out strings.Builder
+	v.show(&out)
+	if fits(out.String(), width) || len(v.Running) == 0 {
+		return out.String()
+	}
+	out.Reset()
+	for _, op := range v.Running {
+		fmt.Fprintln(&out, op.progress())
+	}
+	if len(v.Wishes)+len(v.Drains) > 0 {
+		operatorsView{Wishes: v.Wishes, Drains: v.Drains}.show(&out)
+	}
+	return out.String()
+}
+
+func fits(lines string, width int) bool { return width == 0 || text.LongestLineLen(lines) <= width }
+
+// wrap breaks long lines between words and indents the continuations.
+func wrap(all string, width int) string {
+	const indent = "  "
+	lines := strings.Split(all, "\n")
+	for i, line := range lines {
+		if !fits(line, width) {
+			lines[i] = strings.ReplaceAll(text.WrapSoft(line, max(1, width-len(indent))), "\n", "\n"+indent)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
