@@ -110,7 +110,7 @@ func cells(b *result.Bench) section {
 			c.System, c.Work, c.Callers,
 			spread(c.Of(result.CPUPerOp), figure), spread(c.Of(result.OpsPerSecond), count),
 			spread(c.Of(result.P50), inMillis), spread(c.Of(result.P99), inMillis), figure(c.Of(result.P999).Median / 1e3),
-			Bytes(int64(c.Of(result.Memory).Median)), figure(c.Of(result.ClientCPU).Median), failures(c),
+			memory(int64(c.Of(result.Memory).Median)), figure(c.Of(result.ClientCPU).Median), failures(c),
 		})
 	}
 	return s

@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"image/color"
 	"math"
+	"slices"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -50,6 +51,16 @@ var palette = []color.RGBA{
 
 func colour(line int) color.RGBA { return palette[line%len(palette)] }
 
+// dashes tells lines of one colour apart: solid, then dashed, then with one more
+// dot between the dashes for each further pass through the palette.
+func dashes(line int) []vg.Length {
+	pass := line / len(palette)
+	if pass == 0 {
+		return nil
+	}
+	return append([]vg.Length{6, 3}, slices.Repeat([]vg.Length{1, 3}, pass-1)...)
+}
+
 // svg draws the chart as an element that stands in a page, which adds the
 // title and says what the lines are: there they cover nothing.
 func (c chart) svg() (template.HTML, error) {
@@ -73,7 +84,7 @@ func (c chart) svg() (template.HTML, error) {
 		if err != nil {
 			return "", fmt.Errorf("chart %q: %w", c.title, err)
 		}
-		drawn.Color, drawn.Width = colour(i), vg.Points(1.5)
+		drawn.Color, drawn.Dashes, drawn.Width = colour(i), dashes(i), vg.Points(1.5)
 		p.Add(drawn)
 	}
 	for _, axis := range []*plot.Axis{&p.X, &p.Y} {

@@ -7,9 +7,14 @@ import (
 	"time"
 )
 
+// unmeasured stands for a figure that a run did not yield.
+const unmeasured = "-"
+
 // Micros writes a latency with the unit that fits it.
 func Micros(us int64) string {
 	switch d := time.Duration(us) * time.Microsecond; {
+	case d == 0:
+		return unmeasured
 	case d < time.Millisecond:
 		return fmt.Sprintf("%d us", us)
 	case d < time.Second:
@@ -25,10 +30,11 @@ func Figure(x float64) string { return figure(x) }
 // Count writes how many as reports do.
 func Count(x float64) string { return count(x) }
 
-// figure writes three digits: more would be noise.
+// figure writes three digits: more would be noise. No cost, time or ratio is
+// exactly 0 if it was measured.
 func figure(x float64) string {
 	if x == 0 || math.IsNaN(x) || math.IsInf(x, 0) {
-		return "0"
+		return unmeasured
 	}
 	decimals := 2 - int(math.Floor(math.Log10(math.Abs(x))))
 	return strconv.FormatFloat(x, 'f', min(max(decimals, 0), 6), 64)
@@ -54,4 +60,12 @@ func Bytes(n int64) string {
 		value, name = value/unit, larger
 	}
 	return fmt.Sprintf("%.0f %s", value, name)
+}
+
+// memory writes the resident size of processes, which is 0 if none was sampled.
+func memory(n int64) string {
+	if n == 0 {
+		return unmeasured
+	}
+	return Bytes(n)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/jedib0t/go-pretty/v6/table"
+	"gonum.org/v1/plot/vg"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
@@ -31,7 +32,10 @@ type drawing struct {
 	Lines []legend
 }
 
-type legend struct{ Name, Colour string }
+type legend struct {
+	Name, Colour string
+	Dashes       []vg.Length
+}
 
 type pageTable struct {
 	Title, Intro string
@@ -82,7 +86,7 @@ func (p page) write(out io.Writer, charts []chart) error {
 		f := drawing{Title: c.title, SVG: svg}
 		for i, l := range c.lines {
 			of := colour(i)
-			f.Lines = append(f.Lines, legend{l.name, fmt.Sprintf("#%02x%02x%02x", of.R, of.G, of.B)})
+			f.Lines = append(f.Lines, legend{l.name, fmt.Sprintf("#%02x%02x%02x", of.R, of.G, of.B), dashes(i)})
 		}
 		p.Charts = append(p.Charts, f)
 	}

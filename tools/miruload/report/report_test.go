@@ -72,7 +72,7 @@ func TestABenchAsAPageThatNeedsNothingElse(t *testing.T) {
 	}
 	page := out.String()
 	contains(t, page, "Abacus &lt;9&gt;", "10.0 (9.50-10.5)", "put, 64 callers: latency by percentile", "<b>etcd</b>", "99.9 %")
-	if n := strings.Count(page, "<svg"); n != 2 {
+	if n := strings.Count(page, "<svg width="); n != 2 {
 		t.Errorf("%d charts, want 2", n)
 	}
 	alone(t, page)
