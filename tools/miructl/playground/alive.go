@@ -32,14 +32,20 @@ func (p *Playground) comeAlive(ctx context.Context) error {
 	if err := p.await(ctx, func() (bool, string) { return everyShardLed(ctx, pd) }); err != nil {
 		return err
 	}
-	if err := writeFirstKeys(ctx, p.plan.router.addr); err != nil {
-		return fmt.Errorf("the cluster runs, but the first keys could not be written and read back: %w (logs in %s)", err, p.plan.logDir())
+	if err := p.awaitFirstKeys(ctx); err != nil {
+		return err
 	}
-	list, err := pd.ListStores(ctx)
+	err = p.await(ctx, func() (bool, string) {
+		list, err := pd.ListStores(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		p.ready = p.readiness(list.Stores)
+		return true, ""
+	})
 	if err != nil {
-		return fmt.Errorf("list the stores: %w", err)
+		return err
 	}
-	p.ready = p.readiness(list.Stores)
 	return p.publish()
 }
 

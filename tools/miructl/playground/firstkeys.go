@@ -2,7 +2,9 @@ package playground
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -19,6 +21,20 @@ var firstKeys = [...]struct{ key, value string }{
 	{"fruit/lime", "green"},
 }
 
+// errMisread is a wrong answer. A retry would hide it.
+var errMisread = errors.New("a first key was not read back as written")
+
+// awaitFirstKeys retries until ctx ends: the router may not listen or have
+// routes yet. The writes are conditional, so it is safe to repeat them.
+func (p *Playground) awaitFirstKeys(ctx context.Context) error {
+	var last error
+	err := p.await(ctx, func() (bool, string) {
+		last = writeFirstKeys(ctx, p.plan.router.addr)
+		return last == nil || errors.Is(last, errMisread), fmt.Sprintf("the first keys could not be written and read back: %v", last)
+	})
+	return cmp.Or(err, last)
+}
+
 // writeFirstKeys writes the keys that are absent and reads all of them back,
 // through the router. What a person changed in an earlier run stays.
 func writeFirstKeys(ctx context.Context, router string) error {
@@ -33,7 +49,7 @@ func writeFirstKeys(ctx context.Context, router string) error {
 		put, err := kv.Put(ctx, &kvpb.PutRequest{
 			Key: key, Value: value,
 			Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}},
-		}, grpc.WaitForReady(true))
+		})
 		if err != nil {
 			return fmt.Errorf("put %s: %w", key, err)
 		}
@@ -45,7 +61,7 @@ func writeFirstKeys(ctx context.Context, router string) error {
 			return fmt.Errorf("get %s: %w", key, err)
 		}
 		if !got.Found || !bytes.Equal(got.Value, value) {
-			return fmt.Errorf("get %s: wrote %q, read %q (found: %v)", key, value, got.Value, got.Found)
+			return fmt.Errorf("%w: %s: wrote %q, read %q (found: %v)", errMisread, key, value, got.Value, got.Found)
 		}
 	}
 	return nil

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -27,14 +29,25 @@ func (p plan) preflight() error {
 	return p.checkPorts()
 }
 
+// checkBinaries names all daemons that are missing, as when miructl was
+// installed alone.
 func (p plan) checkBinaries() error {
+	var names, installs []string
+	dir := filepath.Dir(p.pd.spec.Path)
 	for _, n := range p.nodes() {
-		if info, err := os.Stat(n.spec.Path); err != nil || info.Mode()&0o111 == 0 {
-			return fmt.Errorf("no %s beside miructl: build it with make build (%s is missing)",
-				filepath.Base(n.spec.Path), n.spec.Path)
+		name := filepath.Base(n.spec.Path)
+		if info, err := os.Stat(n.spec.Path); err == nil && info.Mode()&0o111 != 0 || slices.Contains(names, name) {
+			continue
 		}
+		names = append(names, name)
+		installs = append(installs, fmt.Sprintf("    GOBIN=%q go install github.com/miruvor/miruvor/%s/cmd/%s@%s",
+			dir, strings.TrimPrefix(name, "miruvor-"), name, version.Module()))
 	}
-	return nil
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the playground needs %s beside miructl, in %s. In a checkout, run make build and use bin/miructl. "+
+		"Without one, run (miruvor-kvnode needs g++ and librocksdb-dev):\n\n%s", strings.Join(names, ", "), dir, strings.Join(installs, "\n"))
 }
 
 // checkOrphans finds processes that an earlier playground left behind, or that
