@@ -32,7 +32,7 @@ func newMetrics(s *Server) *metrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("miruvor_pd_"+name, help, labels, nil)
 	}
-	return &metrics{
+	m := &metrics{
 		server:  s,
 		terms:   counter("terms_total", "Terms of leadership won by this placement driver."),
 		reports: counter("reports_total", "Reports heard from stores."),
@@ -64,6 +64,10 @@ func newMetrics(s *Server) *metrics {
 		routers:  desc("routers", "Attached routers."),
 		findings: desc("findings", "Findings that a person should read in the cluster's status."),
 	}
+	// A counter that does not start at 0 shows no increase for its first event.
+	m.reformed.WithLabelValues("none")
+	m.reformed.WithLabelValues("possible")
+	return m
 }
 
 // Describe implements prometheus.Collector.

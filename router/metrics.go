@@ -49,6 +49,7 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 	for _, cause := range []string{tooMany, tooMuch, tooSlow, untaken, crowded, stuck} {
 		c.admission.turnedAway.WithLabelValues(cause) // or the first of them would make no rate
 	}
+	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // the metric exists before the first retry
 	stages := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "miruvor_router_stage_seconds", Help: "Where the time of answered requests went: in the router, on the wire, in the store.",
 		Buckets: prometheus.ExponentialBuckets(0.00005, 4, 10),

@@ -69,6 +69,7 @@ func newMeter(registry prometheus.Registerer) *meter {
 			Help: "Stores that this store has a stream to.",
 		}),
 	}
+	m.refused.WithLabelValues("ERROR") // the metric exists before the first refusal
 	drops := f.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "miruvor", Subsystem: "transport", Name: "dropped_total",
 		Help: "Raft messages dropped; Raft sends again.",
