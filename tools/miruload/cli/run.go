@@ -47,7 +47,9 @@ func newRun() *cobra.Command {
 
 Without --rate it is a closed loop: each caller sends its next operation when
 the last was answered. With --rate operations are due at a constant rate, and
-latency counts from when they were due.`,
+latency counts from when they were due.
+
+An interrupted run reports what it has measured and verified so far.`,
 		Example: `  miruload run --endpoints localhost:7400 --mix put --callers 256
   miruload run --ready-file ready.json --mix ycsb-b --rate 20000 --callers 1000 --verify`,
 		Args: cobra.NoArgs,
@@ -111,11 +113,11 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 		return err
 	}
 	r, err := f.measure(ctx, errOut)
-	if err != nil {
+	if r == nil {
 		return err
 	}
 	report.Run(out, r)
-	return f.keep(r)
+	return errors.Join(f.keep(r), err)
 }
 
 func (f *runFlags) measure(ctx context.Context, errOut io.Writer) (*result.Run, error) {

@@ -50,7 +50,8 @@ func New(c Config) (*Load, error) {
 	return l, nil
 }
 
-// Run puts the load on and returns what was measured.
+// Run puts the load on and returns what was measured. If ctx ends within the
+// measured window, it returns the result so far together with the error.
 func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	start := time.Now()
 	w := window{begin: start.Add(l.config.Warmup)}
@@ -78,9 +79,9 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 		cancel()
 	}
 	callers.Wait() // each operation has a timeout
-	if err != nil {
+	if err != nil && !m.interrupted {
 		return nil, err
 	}
 	m.pass(l.shared.recorder.take(), time.Time{})
-	return m.result(start), nil
+	return m.result(start), err
 }

@@ -273,8 +273,12 @@ func TestCancellingEndsTheLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if _, err := l.Run(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		r, err := l.Run(ctx)
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
+		}
+		if r == nil || r.Operations == 0 || r.Seconds != 3-r.Load.WarmupSecs {
+			t.Errorf("the result so far is %+v", r)
 		}
 		if took := time.Since(began); took > 4*time.Second {
 			t.Errorf("ended after %v", took)

@@ -20,6 +20,8 @@ type measurement struct {
 	timeline []result.Interval
 	last     time.Time // the end of the last interval
 
+	interrupted bool // the window ended early, and its end was moved
+
 	begun           marks
 	servers, client []usage.Spent
 	others          time.Duration // CPU time that neither took
@@ -53,6 +55,7 @@ func (m *measurement) watch(ctx context.Context) error {
 			at = m.end
 		}
 		if !wait(ctx, timer, time.Until(at)) {
+			m.interrupt()
 			return ctx.Err()
 		}
 		m.pass(m.load.shared.recorder.take(), time.Now())
@@ -62,6 +65,13 @@ func (m *measurement) watch(ctx context.Context) error {
 	}
 	m.charge()
 	return nil
+}
+
+// interrupt ends the window now.
+func (m *measurement) interrupt() {
+	m.interrupted, m.end = true, time.Now()
+	m.notes = append(m.notes, fmt.Sprintf("Interrupted before the planned %v had passed.", m.load.config.Duration))
+	m.charge()
 }
 
 // marks is what processes had used at one end of the window.
@@ -125,7 +135,7 @@ func (m *measurement) result(start time.Time) *result.Run {
 	r := &result.Run{
 		Format: result.Format, Version: version.Release() + " " + version.Commit(),
 		Started: start.UTC().Truncate(time.Second), Machine: result.ThisMachine(), Load: m.load.config.describe(),
-		Seconds:    m.load.config.Duration.Seconds(),
+		Seconds:    m.end.Sub(m.begin).Seconds(),
 		Operations: m.total.done,
 		Missing:    m.total.missing, Unsent: m.total.unsent, Errors: m.total.errors,
 		Latency:     map[string]result.Latency{result.All: result.LatencyOf(all)},
