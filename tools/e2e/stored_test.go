@@ -1,0 +1,172 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+// Data that earlier builds stored opens whole on every replica, takes writes,
+// and survives a restart, the raise of the feature level and a crash.
+func TestEndToEndStoredDataOpens(t *testing.T) {
+	for _, dir := range storedBuilds(t) {
+		t.Run(filepath.Base(dir), func(t *testing.T) {
+			_, raftLog, _ := strings.Cut(filepath.Base(dir), "-")
+			c := planWithLog(t, 4, raftLog)
+			output(t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
+			c.startAgain()
+			want := storedRecords(t, dir)
+			c.expectOnEveryReplica(want)
+			says(t, c.ctl("config", "get", "store.down-after"), "47m")
+
+			want = c.addSamples(want, "opened")
+			c.terminate()
+			c.startAgain()
+			c.expectSamples(want)
+
+			c.raiseFeatureLevel()
+			want = c.addSamples(want, "raised")
+			killAll(c.all()...)
+			c.startAgain()
+			c.expectOnEveryReplica(want)
+		})
+	}
+}
+
+func TestEndToEndStoredBackupsRestore(t *testing.T) {
+	c := found(t, 1, 2)
+	for _, dir := range storedBuilds(t) {
+		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
+		c.ctl("backup", "restore", filepath.Join(dir, "backup"))
+		want, got := storedRecords(t, dir), c.samples()
+		for key, f := range want {
+			f.Version = got[key].Version // a restore gives new versions
+			want[key] = f
+		}
+		if err := want.compare(got); err != nil {
+			t.Errorf("%s: %v", dir, err)
+		}
+		c.deleteSamples("")
+	}
+}
+
+func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
+	c, backup := found(t, 1, 1), filepath.Join(t.TempDir(), "backup")
+	c.ctl("backup", "create", backup)
+	needed := c.formats(backup)
+	for level := range c.featureLevel().Newest {
+		needed = append(needed, fmt.Sprint("feature level ", level+1))
+	}
+	for _, dir := range storedBuilds(t) {
+		stored := readLines(t, filepath.Join(dir, "formats.txt"))
+		needed = slices.DeleteFunc(needed, func(format string) bool { return slices.Contains(stored, format) })
+	}
+	if len(needed) > 0 {
+		t.Errorf("no directory of %s has %q: commit the change, then run scripts/store-data HEAD", storedDir, needed)
+	}
+}
+
+func storedBuilds(t *testing.T) []string {
+	t.Helper()
+	dirs, err := filepath.Glob(filepath.Join(storedDir, "*-*"))
+	if err != nil || len(dirs) == 0 {
+		t.Fatalf("no data in %s: %v", storedDir, err)
+	}
+	return dirs
+}
+
+func storedRecords(t *testing.T, dir string) (records contents) {
+	t.Helper()
+	readJSON(t, filepath.Join(dir, "records.json"), &records)
+	return records
+}
+
+// addSamples writes a round and returns the new contents. Records that were there
+// before must be untouched or have a higher version.
+func (c *cluster) addSamples(before contents, round string) contents {
+	c.t.Helper()
+	c.writeSamples(round)
+	after, want := c.samples(), maps.Clone(before)
+	for key, f := range after {
+		if old, existed := before[key]; strings.Contains(key, "/"+round+"/") || existed && f.Version > old.Version {
+			want[key] = f
+		}
+	}
+	if err := want.compare(after); err != nil {
+		c.t.Fatalf("after round %s: %v", round, err)
+	}
+	return want
+}
+
+// startAgain starts all processes on the data that they have.
+func (c *cluster) startAgain() {
+	c.t.Helper()
+	for _, p := range c.all() {
+		p.start()
+	}
+	c.awaitReplicated()
+}
+
+func (c *cluster) terminate() {
+	c.t.Helper()
+	terminateAll(c.router)
+	terminateAll(c.stores...)
+	terminateAll(c.pd)
+}
+
+// terminateAll is a planned stop. Unlike stop it does not judge how long that takes.
+func terminateAll(processes ...*process) {
+	t := processes[0].t
+	t.Helper()
+	var running []proc.Running
+	for _, p := range processes {
+		running = append(running, p.child.Running())
+	}
+	proc.Stop(t.Context(), time.Minute, running...)
+	for _, p := range processes {
+		if how, _ := p.child.Ended(); how != "exit status 0" {
+			t.Fatalf("%s ended with %s", p.spec.Name, how)
+		}
+	}
+}
+
+// levelReport is the output of miructl cluster level.
+type levelReport struct {
+	Level        int      `json:"level"`
+	Newest       int      `json:"newest_level"`
+	CanRollBack  bool     `json:"can_roll_back"`
+	Blockers     []string `json:"blockers"`
+	ShardsBehind int      `json:"shards_behind"`
+}
+
+func (c *cluster) featureLevel() (report levelReport) {
+	c.t.Helper()
+	// The binaries of level 1, which scripts/store-data can run, lack the verb.
+	if !strings.Contains(c.ctl("cluster", "--help"), "\n  level ") {
+		return levelReport{Level: 1, Newest: 1}
+	}
+	eventually(c.t, time.Minute, "the feature level", func() error { return c.ask(&report, "cluster", "level") })
+	return report
+}
+
+// raiseFeatureLevel brings the cluster and all its shards to the newest level.
+func (c *cluster) raiseFeatureLevel() {
+	c.t.Helper()
+	eventually(c.t, 2*time.Minute, "the newest feature level", func() error {
+		switch report := c.featureLevel(); {
+		case report.Level < report.Newest:
+			got := miructl(c.t, "", c.pd.addr, "cluster", "level", "raise")
+			c.t.Logf("$ miructl cluster level raise\n%s%s", got.out, got.err)
+			return fmt.Errorf("%+v", report)
+		case report.ShardsBehind > 0:
+			return fmt.Errorf("%+v", report)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// storedDir has a directory COMMIT-memory and COMMIT-disk for each stored build:
+//
+//	data.tar.gz   the directories of a placement driver and four stores
+//	backup/       a backup of the same records
+//	records.json  the records
+//	formats.txt   the feature level and the formats of the build
+const storedDir = "testdata/stored"
+
+// storedHost is where a cluster listens while its data is made. Stores dial the
+// addresses in the data until they learn new ones, and no other test uses this host.
+const storedHost = "127.77.0.1"
+
+// TestStoreData adds directories to storedDir. scripts/store-data runs it.
+func TestStoreData(t *testing.T) {
+	name := os.Getenv("E2E_STORE_AS")
+	if name == "" {
+		t.Skip("writes test data: scripts/store-data COMMIT")
+	}
+	for _, raftLog := range []string{"memory", "disk"} {
+		t.Run(raftLog, func(t *testing.T) { storeData(t, filepath.Join(storedDir, name+"-"+raftLog), raftLog) })
+	}
+}
+
+func storeData(t *testing.T, target, raftLog string) {
+	if _, err := os.Stat(target); err == nil {
+		t.Fatalf("%s exists, and stored data is never replaced", target)
+	}
+	c, dir := planWithLog(t, 4, raftLog), t.TempDir()
+	for _, p := range c.all() {
+		p.listenOn(storedHost)
+	}
+	c.begin()
+	c.ageData()
+	c.ctl("backup", "create", filepath.Join(dir, "backup"))
+	records, err := json.Marshal(c.samples())
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeLines(t, filepath.Join(dir, "records.json"), strings.SplitAfter(string(records), "},"))
+	writeLines(t, filepath.Join(dir, "formats.txt"), c.formats(filepath.Join(dir, "backup")))
+
+	// Logs on disk are left by a crash. Logs in memory are saved by a planned stop,
+	// and their files are not archived, as after a reboot.
+	if raftLog == "disk" {
+		killAll(c.all()...)
+	} else {
+		c.terminate()
+	}
+	output(t, "tar", "--create", "--gzip", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir),
+		"--sparse", "--hole-detection=raw", "--owner=0", "--group=0", "--exclude=wal/*.tmp", "--exclude=db/LOG*",
+		"pd", "store-1", "store-2", "store-3", "store-4")
+	if err := os.CopyFS(target, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// planWithLog plans a cluster of three shards with the given raft.log.
+func planWithLog(t *testing.T, stores int, raftLog string) *cluster {
+	t.Helper()
+	c := plan(t, stores, 3)
+	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log="+raftLog)
+	if raftLog == "disk" {
+		for _, s := range c.stores {
+			s.logBesideData()
+		}
+	}
+	return c
+}
+
+func (p *process) listenOn(host string) {
+	move := strings.NewReplacer("127.0.0.1", host).Replace
+	p.addr, p.metrics, p.redis, p.http = move(p.addr), move(p.metrics), move(p.redis), move(p.http)
+	for i, arg := range p.spec.Args {
+		p.spec.Args[i] = move(arg)
+	}
+}
+
+// ageData leaves the traces of a long life: table files and write-ahead logs,
+// moved replicas, a drained store, a changed setting, and keys about to expire.
+// Store 1 gets its replicas back after keys that it once held were deleted.
+func (c *cluster) ageData() {
+	c.t.Helper()
+	c.ctl("config", "set", "store.down-after", "47m")
+	c.writeSamples("first")
+	c.writeSamples("doomed")
+	c.terminate()
+	c.startAgain()
+	c.drainFully(1)
+	c.deleteSamples("doomed/")
+	c.ctl("store", "undrain", "1")
+	c.drainFully(4)
+	c.writeSamples("last")
+
+	kv := c.open()
+	defer kv.Close()
+	for i := range 8 {
+		if _, err := kv.Put(c.t.Context(), fmt.Append(nil, samplePrefix, "short-lived/", i), nil, client.TTL(30*time.Second)); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func (c *cluster) drainFully(store uint64) {
+	c.t.Helper()
+	c.ctl("store", "drain", fmt.Sprint(store))
+	eventually(c.t, 2*time.Minute, "the store to be drained", func() error { return c.without(store) })
+	c.nothingLeftBehind()
+}
+
+// formats lists the feature level of the cluster, the format of a backup that was
+// made of it, and the formats that its binaries report.
+func (c *cluster) formats(backup string) []string {
+	c.t.Helper()
+	var manifest struct{ Format int }
+	readJSON(c.t, filepath.Join(backup, "manifest.json"), &manifest)
+	lines := []string{fmt.Sprint("feature level ", c.featureLevel().Level), fmt.Sprint("backup format ", manifest.Format)}
+	for _, p := range []*process{c.pd, c.stores[0]} {
+		lines = append(lines, regexp.MustCompile(`\w[\w ]* format \d+`).FindAllString(output(c.t, p.spec.Path, "--version"), -1)...)
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+func readJSON(t *testing.T, file string, into any) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if err != nil {
+		t.Fatalf("read %s: %v", file, err)
+	}
+}
