@@ -22,6 +22,13 @@ BUF := $(TOOLS)/buf
 ETCD := $(TOOLS)/etcd
 BENCHSTAT := $(TOOLS)/benchstat
 GRPCURL := $(TOOLS)/grpcurl
+APIDIFF := $(TOOLS)/apidiff
+
+# The last release: its interfaces keep working (docs/compatibility.md).
+RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80
+# The commit that `make two-releases` upgrades from, and the tests that it runs.
+BEFORE   ?= $(RELEASED)
+UPGRADES ?= TwoReleases
 
 PKG      ?= ./...
 SEEDS    ?= 200
@@ -49,10 +56,10 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto fmt proto sim soak mutants chaos chaos-mutants bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground ci clean
+.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground ci clean
 
 help: ## Show what each target does.
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 deps: ## Install g++ and the RocksDB headers if they are missing (Debian 12).
 	@scripts/deps
@@ -73,7 +80,7 @@ test: deps ## Run all tests of the module.
 race: deps ## Run the tests, but for the longest, under the race detector.
 	$(GO) test -race -short $(RACE)
 
-lint: lint-go lint-proto ## Check style, correctness, the wire contract and generated code.
+lint: lint-go lint-proto lint-compat ## Check style, correctness, generated code and compatibility with the last release.
 
 lint-go: deps $(GOLANGCI)
 	$(GOLANGCI) run
@@ -82,6 +89,13 @@ lint-go: deps $(GOLANGCI)
 
 lint-proto: $(BUF)
 	@PATH="$(TOOLS):$$PATH" scripts/proto-check
+
+lint-compat: build $(BUF) $(APIDIFF)
+	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(RELEASED)
+	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/e2e
+
+interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and metrics to the list that lint protects.
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_UPDATE=1 $(GO) test -count=1 -run ListedInterfaces ./tools/e2e
 
 fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 	$(GOLANGCI) fmt
@@ -137,6 +151,14 @@ e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps, a store is slow.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
 
+two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) under load, in every order, and back.
+	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
+		$(GO) test -count=1 -v -parallel 2 -timeout 1h -run '$(UPGRADES)' ./tools/e2e
+
+two-releases-short: ## The same in two of the orders; skipped if the checkout lacks BEFORE.
+	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then $(MAKE) two-releases UPGRADES='TwoReleases/(123pr|rp123)'; \
+	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades are NOT tested. Run git fetch --unshallow." >&2; fi
+
 playground: build ## Start a cluster on this machine; Ctrl-C stops it.
 	bin/miructl playground
 
@@ -168,6 +190,12 @@ $(BENCHSTAT): tools/benchstat/go.mod tools/benchstat/go.sum
 	@echo "building benchstat (once)"
 	@mkdir -p $(TOOLS)
 	@$(GO) build -C tools/benchstat -o $(BENCHSTAT) golang.org/x/perf/cmd/benchstat
+	@touch $@
+
+$(APIDIFF): tools/apidiff/go.mod tools/apidiff/go.sum
+	@echo "building apidiff (once)"
+	@mkdir -p $(TOOLS)
+	@$(GO) build -C tools/apidiff -o $(APIDIFF) golang.org/x/exp/cmd/apidiff
 	@touch $@
 
 $(GRPCURL): tools/grpcurl/go.mod tools/grpcurl/go.sum

@@ -33,7 +33,7 @@ func TestListedInterfacesExist(t *testing.T) {
 	for _, binary := range []string{"miructl", "miruload", "miruchaos", "miruvor-pd", "miruvor-kvnode", "miruvor-router"} {
 		offered.addCommand(t, binary)
 	}
-	c := found(t, 3, 3)
+	c := found(t, 3, 3, fewReplicas)
 	c.ctl("kv", "put", "key", "value")
 	c.rotateLeaders(0) // some metrics appear with the first operation
 	c.rotateLeaders(1)

@@ -12,6 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
+// fewReplicas shortens the first start of a store, which creates column families ahead.
+const fewReplicas = "--max-replicas=12"
+
 // Data that earlier builds stored opens whole on every replica, takes writes,
 // and survives a restart, the raise of the feature level and a crash.
 func TestEndToEndStoredDataOpens(t *testing.T) {
@@ -40,7 +43,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 }
 
 func TestEndToEndStoredBackupsRestore(t *testing.T) {
-	c := found(t, 1, 2)
+	c := found(t, 1, 2, fewReplicas)
 	for _, dir := range storedBuilds(t) {
 		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
 		c.ctl("backup", "restore", filepath.Join(dir, "backup"))
@@ -57,7 +60,7 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 }
 
 func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
-	c, backup := found(t, 1, 1), filepath.Join(t.TempDir(), "backup")
+	c, backup := found(t, 1, 1, fewReplicas), filepath.Join(t.TempDir(), "backup")
 	c.ctl("backup", "create", backup)
 	needed := c.formats(backup)
 	for level := range c.featureLevel().Newest {

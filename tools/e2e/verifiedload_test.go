@@ -1,0 +1,60 @@
+package e2e
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+// verifiedLoad is one miruload run --verify that lasts until finish is called.
+type verifiedLoad struct {
+	*process
+	resultFile string
+}
+
+func (c *cluster) beginVerifiedLoad() *verifiedLoad {
+	c.t.Helper()
+	dir := c.t.TempDir()
+	l := &verifiedLoad{resultFile: filepath.Join(dir, "result.json")}
+	l.process = &process{t: c.t, spec: proc.Spec{
+		Name: "miruload", Path: built(c.t, "miruload"), Log: filepath.Join(dir, "miruload.log"),
+		Args: []string{
+			"run", "--verify", "--endpoints=" + c.router.addr, "--json=" + l.resultFile,
+			"--mix=read=10,update=9,scan=1", "--distribution=uniform", "--keys=200", "--callers=8", "--rate=200",
+			"--warmup=0", "--duration=1h", "--timeout=1m",
+		},
+	}}
+	l.start()
+	eventually(c.t, time.Minute, "the load to begin", func() error {
+		if said := proc.Tail(l.spec.Log, 5); !strings.Contains(said, "filled with") {
+			return errors.New(said)
+		}
+		return nil
+	})
+	return l
+}
+
+// finish interrupts the load. No call may have failed and no read may be wrong.
+func (l *verifiedLoad) finish() {
+	l.t.Helper()
+	if how, ended := l.child.Ended(); ended {
+		l.t.Fatalf("the load ended early with %s", how)
+	}
+	proc.Stop(l.t.Context(), time.Minute, l.child.Running())
+	var result struct {
+		Operations int
+		Errors     map[string]int
+		Verify     struct {
+			Reads, Wrong int
+			Examples     []string
+		}
+	}
+	readJSON(l.t, l.resultFile, &result)
+	l.t.Logf("miruload: %+v", result)
+	if len(result.Errors) > 0 || result.Verify.Wrong > 0 || result.Verify.Reads == 0 {
+		l.t.Error("want checked reads, none of them wrong, and no errors")
+	}
+}
