@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // Format is the version of manifest and parts that this package writes. It
@@ -115,8 +116,8 @@ func (m Manifest) check() error {
 		keys, size, stored = keys+f.Keys, size+f.Bytes, stored+f.Stored
 	}
 	if keys != m.Keys || size != m.Bytes || stored != m.Stored || m.Expiring < 0 || m.Expiring > m.Keys {
-		return fmt.Errorf("%w: the manifest claims %d keys of %d bytes in %d, its files have %d of %d in %d",
-			ErrDamaged, m.Keys, m.Bytes, m.Stored, keys, size, stored)
+		return fmt.Errorf("%w: the manifest claims %s of %d bytes in %d, its files have %d of %d in %d",
+			ErrDamaged, plural.Of(m.Keys, "key"), m.Bytes, m.Stored, keys, size, stored)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -32,7 +33,7 @@ func (m Manifest) Verify(ctx context.Context, dir string, done *bulk.Progress) e
 		done.Bytes.Add(sizeOf(r))
 	}
 	if expiring != m.Expiring {
-		return fmt.Errorf("%w: %d keys have an expiry, the manifest says %d", ErrDamaged, expiring, m.Expiring)
+		return fmt.Errorf("%w: %s an expiry, the manifest says %d", ErrDamaged, plural.Choose(expiring, "key has", "keys have"), m.Expiring)
 	}
 	return nil
 }
@@ -102,8 +103,8 @@ func (f File) read(dir string, take func(*kvpb.Record) error) error {
 	}
 	is := File{f.Name, keys, size, read.n, hex.EncodeToString(sum.Sum(nil))}
 	if is != f {
-		return fmt.Errorf("%w: it has %d keys of %d bytes in %d with SHA-256 %s, the manifest says %d of %d in %d with %s",
-			ErrDamaged, is.Keys, is.Bytes, is.Stored, is.SHA256, f.Keys, f.Bytes, f.Stored, f.SHA256)
+		return fmt.Errorf("%w: it has %s of %d bytes in %d with SHA-256 %s, the manifest says %d of %d in %d with %s",
+			ErrDamaged, plural.Of(is.Keys, "key"), is.Bytes, is.Stored, is.SHA256, f.Keys, f.Bytes, f.Stored, f.SHA256)
 	}
 	return nil
 }

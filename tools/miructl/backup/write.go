@@ -9,6 +9,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -49,7 +50,7 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 	}
 	outcomes, all := r.to.Put(ctx, records, r.options.Existing != Overwrite)
 	if all == nil && len(outcomes) != len(batch) {
-		all = fmt.Errorf("%d writes were answered with %d outcomes", len(batch), len(outcomes))
+		all = fmt.Errorf("a batch of %d was answered with %s", len(batch), plural.Of(len(outcomes), "outcome"))
 	}
 	for i, p := range batch {
 		err, applied := all, false

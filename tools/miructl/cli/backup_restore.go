@@ -91,7 +91,7 @@ func (v restoredView) show(out io.Writer) {
 	if v.DryRun {
 		written = "would be written"
 	}
-	fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, count(int(v.Written), "key"), written, v.Existing, v.Expired, v.Seconds)
+	fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, plural.Of(v.Written, "key"), written, v.Existing, v.Expired, v.Seconds)
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}

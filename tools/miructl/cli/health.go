@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -74,8 +75,8 @@ func viewHealth(a *pdpb.ClusterStatusResponse) healthView {
 		v.Health = unsettled
 	}
 	if v.Health == unsettled && len(a.Details) == 0 {
-		v.Findings = append(v.Findings, findingView{What: fmt.Sprintf("%d of %d shards have all %d replicas; the others are being given theirs",
-			a.ShardsFullyReplicated, a.ShardsTotal, a.ReplicasWanted)})
+		v.Findings = append(v.Findings, findingView{What: fmt.Sprintf("%d of %s at the target of %s; the others are being given theirs",
+			a.ShardsFullyReplicated, plural.Of(a.ShardsTotal, "shard"), plural.Of(a.ReplicasWanted, "replica"))})
 	}
 	return v
 }

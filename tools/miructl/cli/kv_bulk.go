@@ -121,7 +121,7 @@ func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bul
 			return err
 		}
 		if view.Differences > 0 {
-			return negative{errors.New(count(view.Differences, "difference"))}
+			return negative{errors.New(plural.Of(view.Differences, "difference"))}
 		}
 		return nil
 	})
@@ -205,7 +205,7 @@ func (v bulkView) show(out io.Writer) {
 	if more := v.Differences - len(v.Shown); more > 0 {
 		fmt.Fprintf(out, "and %d more\n", more)
 	}
-	fmt.Fprintf(out, "%s, %s in %.1f s (%.0f per second)", count(int(v.Records), "record"), bytesText(uint64(v.Bytes)),
+	fmt.Fprintf(out, "%s, %s in %.1f s (%.0f per second)", plural.Of(v.Records, "record"), bytesText(uint64(v.Bytes)),
 		v.Seconds, float64(v.Records)/max(v.Seconds, 0.001))
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s tried again", plural.Of(v.Retries, "call"))

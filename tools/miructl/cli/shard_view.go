@@ -8,6 +8,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -180,7 +181,7 @@ func (s shardView) othersText() string {
 func (s shardView) show(out io.Writer) {
 	r := s.RangeFirst + "-" + s.RangeLast
 	fmt.Fprintf(out, "shard %d: hashes %s (%s of the space), generation %d, version %d\n", s.ID, r, s.share(), s.Generation, s.Version)
-	fmt.Fprintf(out, "leader %s, term %d, %s, %s\n\n", s.leaderText(), s.TermInGeneration, count(int(s.Keys), "key"), bytesText(s.Bytes))
+	fmt.Fprintf(out, "leader %s, term %d, %s, %s\n\n", s.leaderText(), s.TermInGeneration, plural.Of(s.Keys, "key"), bytesText(s.Bytes))
 	if s.Outage != "" {
 		fmt.Fprintf(out, "! down: %s\n\n", s.Outage)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -188,7 +189,7 @@ func (e *env) awaitBalance(cmd *cobra.Command) error {
 		}
 		if n := len(plan.Moves) + len(ops.Running); n != left {
 			left = n
-			fmt.Fprintf(cmd.ErrOrStderr(), "%d moves under way, %d to follow\n", len(ops.Running), len(plan.Moves))
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s under way, %d to follow\n", plural.Of(len(ops.Running), "move"), len(plan.Moves))
 		}
 		schedulers, err := pd.Placement().ListSchedulers(ctx)
 		if err != nil {

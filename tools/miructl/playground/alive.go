@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -109,8 +110,8 @@ func everyShardLed(ctx context.Context, pd *pdclient.Client) (ok bool, progress 
 		return false, err.Error()
 	}
 	return s.ShardsTotal > 0 && s.ShardsWithLeader == s.ShardsTotal,
-		fmt.Sprintf("%s; %d of %d stores up, %d of %d shards have a leader",
-			s.Phase, s.StoresUp, s.StoresTotal, s.ShardsWithLeader, s.ShardsTotal)
+		fmt.Sprintf("%s; %d of %s up, %d of %s with a leader",
+			s.Phase, s.StoresUp, plural.Of(s.StoresTotal, "store"), s.ShardsWithLeader, plural.Of(s.ShardsTotal, "shard"))
 }
 
 func (p *Playground) tooLate(ctx context.Context, progress string) error {

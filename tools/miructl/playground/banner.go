@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // banner says where everything is and what to try. The answers shown are those
@@ -42,7 +44,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  redis-cli -p %s get hello\n      \"world\"", port(p.plan.redis()))
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.http())
 	p.say("  %s cluster status", ctl)
-	p.say("      %d of %d stores up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), len(p.plan.stores))
+	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {
 		p.say("Kill a store (kill -9 %d) and try again: two of three are enough.", p.ready.Stores[0].PID)
 	}

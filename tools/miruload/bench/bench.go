@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
@@ -27,7 +28,7 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	begin := time.Now()
 	b := &bench{Config: c, clock: newClock(begin, c.Budget, c.Rounds, all), cells: map[cellKey]*result.Cell{}}
 	if least := b.clock.least(); least > c.Budget {
-		return nil, fmt.Errorf("%v is too short: %d rounds of %d contenders take %v at least", c.Budget, c.Rounds, len(all), least)
+		return nil, fmt.Errorf("%v is too short: %s of %s would take %v at least", c.Budget, plural.Of(c.Rounds, "round"), plural.Of(len(all), "contender"), least)
 	}
 	b.out = &result.Bench{
 		Format: result.Format, Version: version.Release() + " " + version.Commit(),

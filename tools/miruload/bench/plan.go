@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
@@ -127,7 +128,9 @@ type job struct {
 	callers int
 }
 
-func (j job) String() string { return fmt.Sprintf("%s, %s, %d callers", j.system, j.work, j.callers) }
+func (j job) String() string {
+	return fmt.Sprintf("%s, %s, %s", j.system, j.work, plural.Of(j.callers, "caller"))
+}
 
 // endpoints chooses among those of the cluster.
 func (j job) endpoints(on *cluster.Cluster) []string {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
@@ -227,7 +228,7 @@ func (r *run) scan(ctx context.Context) error {
 	r.scanning = time.Since(begin)
 	r.say("scanned %s records: %s per second", report.Count(float64(r.scanned)), report.Count(r.scanRate()))
 	if r.scanning < r.Window && r.scanned < r.Keys {
-		return fmt.Errorf("a scan of everything found %d of %d keys", r.scanned, r.Keys)
+		return fmt.Errorf("a scan of everything found %d of %s", r.scanned, plural.Of(r.Keys, "key"))
 	}
 	return nil
 }

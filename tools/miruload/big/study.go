@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -18,7 +19,7 @@ func (r *run) study() *result.Study {
 		Started: r.watcher.began.UTC().Truncate(time.Second), Seconds: r.since().Seconds(), Machine: result.ThisMachine(),
 		Title: report.Count(float64(r.Keys)) + " keys on three stores",
 		Intro: []string{
-			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %d callers of the Go client. Each key is kept three times.", r.KeyBytes, r.ValueBytes, r.Callers),
+			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %s of the Go client. Each key is kept three times.", r.KeyBytes, r.ValueBytes, plural.Of(r.Callers, "caller")),
 			"The keys are loaded in an order that is no order of keys; all stores are killed at once and started again, and what the system held of their files is forgotten; " +
 				"keys are read at random; the whole is scanned in key order, as far as the time goes.",
 			"Phases: " + r.when() + ".",

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/bench"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -80,7 +81,7 @@ func (f *benchFlags) run(ctx context.Context, out io.Writer) error {
 		}
 	}
 	if f.require && missed > 0 {
-		return negative{fmt.Errorf("%d of %d targets were missed", missed, len(b.Verdicts))}
+		return negative{fmt.Errorf("%d of %s missed", missed, plural.Of(len(b.Verdicts), "target"))}
 	}
 	return nil
 }

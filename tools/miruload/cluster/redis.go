@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // Redis starts a master and two replicas that append every write to a file and
@@ -70,7 +71,7 @@ func replicated(ctx context.Context, addr string) error {
 	}
 	n, err := waited.Int()
 	if err == nil && n < replicas-1 {
-		err = fmt.Errorf("%d of %d replicas follow", n, replicas-1)
+		err = fmt.Errorf("%d of %s following", n, plural.Of(replicas-1, "replica"))
 	}
 	return err
 }

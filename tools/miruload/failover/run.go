@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -44,8 +45,8 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 			return nil, fmt.Errorf("round %d: %w", n+1, err)
 		}
 		r.rounds = append(r.rounds, one)
-		fmt.Fprintf(c.Out, "round %d of %d: store %v led %d shards, back after %v at the latest, %d errors\n",
-			n+1, c.Rounds, one.store, len(one.away), one.longest().Round(time.Millisecond), one.failures())
+		fmt.Fprintf(c.Out, "round %d of %d: store %v led %s, back after %v at the latest, %s\n",
+			n+1, c.Rounds, one.store, plural.Of(len(one.away), "shard"), one.longest().Round(time.Millisecond), plural.Of(one.failures(), "error"))
 	}
 	return r.study(began), nil
 }

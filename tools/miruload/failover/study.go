@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -31,7 +32,7 @@ func (r *run) study(began time.Time) *result.Study {
 		s.Intro = append(s.Intro, "In each round the store that leads most shards is told to stop (SIGTERM), which gives its leaderships away first. "+
 			"A prober for each of its shards writes without a pause; the figure of a shard is its slowest write that was under way meanwhile.")
 	} else {
-		s.Title = fmt.Sprintf("%d kills of a leader under load", len(r.rounds))
+		s.Title = fmt.Sprintf("%s of a leader under load", plural.Of(len(r.rounds), "kill"))
 		s.Intro = append(s.Intro, "In each round the store that leads most shards is killed (SIGKILL). A prober for each of its shards writes without a pause; "+
 			"the figure of a shard is the time from the signal to the first acknowledged write that began when the process was gone.")
 	}

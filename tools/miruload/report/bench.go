@@ -6,6 +6,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
@@ -143,15 +144,15 @@ func preamble(b *result.Bench) []string {
 	}
 	m := b.Machine
 	lines := []string{
-		fmt.Sprintf("Measured %s on %s, %d cores, %s of memory, %s (Linux %s, %s), by miruload %s.",
-			b.Started.Format("2006-01-02 15:04 UTC"), m.CPU, m.Cores, Bytes(m.MemoryBytes), m.System, m.Kernel, m.Go, b.Version),
+		fmt.Sprintf("Measured %s on %s, %s, %s of memory, %s (Linux %s, %s), by miruload %s.",
+			b.Started.Format("2006-01-02 15:04 UTC"), m.CPU, plural.Of(m.Cores, "core"), Bytes(m.MemoryBytes), m.System, m.Kernel, m.Go, b.Version),
 		fmt.Sprintf("Rounds: %d, in %.0f s. In each, one system after another was started, filled, measured and stopped. "+
 			"Clients and servers share the cores. Compare figures of one report only.", rounds, b.Seconds),
 	}
 	if len(b.Cells) > 0 && len(b.Cells[0].Rounds) > 0 {
 		l := b.Cells[0].Rounds[0].Load
-		lines = append(lines, fmt.Sprintf("%s keys of %d B with values of %d B, chosen %s, closed loop.",
-			count(float64(l.Keys)), l.KeyBytes, l.ValueBytes, l.Distribution))
+		lines = append(lines, fmt.Sprintf("%s of %d B with values of %d B, chosen %s, closed loop.",
+			keys(l.Keys), l.KeyBytes, l.ValueBytes, l.Distribution))
 	}
 	if others >= noisyPercent {
 		lines = append(lines, fmt.Sprintf("The machine was not idle: in the worst window others took %.0f %% of a core. "+

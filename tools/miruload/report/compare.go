@@ -6,6 +6,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
@@ -59,8 +60,8 @@ func change(before, after *result.Cell, m result.Metric, unit float64, write fun
 func doubts(from, to *result.Bench) []string {
 	var all []string
 	if a, b := from.Machine, to.Machine; a.CPU != b.CPU || a.Cores != b.Cores || a.Kernel != b.Kernel {
-		all = append(all, fmt.Sprintf("Of different machines: %s, %d cores, Linux %s; %s, %d cores, Linux %s.",
-			a.CPU, a.Cores, a.Kernel, b.CPU, b.Cores, b.Kernel))
+		all = append(all, fmt.Sprintf("Of different machines: %s, %s, Linux %s; %s, %s, Linux %s.",
+			a.CPU, plural.Of(a.Cores, "core"), a.Kernel, b.CPU, plural.Of(b.Cores, "core"), b.Kernel))
 	}
 	for _, before := range from.Cells {
 		after, ok := to.Cell(before.System, before.Work, before.Callers)
@@ -68,7 +69,7 @@ func doubts(from, to *result.Bench) []string {
 			continue
 		}
 		if a, b := before.Rounds[0].Load, after.Rounds[0].Load; a != b {
-			all = append(all, fmt.Sprintf("Of different loads, %s, %s, %d callers: %+v; %+v.", before.System, before.Work, before.Callers, a, b))
+			all = append(all, fmt.Sprintf("Of different loads, %s, %s, %s: %+v; %+v.", before.System, before.Work, plural.Of(before.Callers, "caller"), a, b))
 		}
 	}
 	if noisy(from) || noisy(to) {

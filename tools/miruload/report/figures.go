@@ -69,3 +69,11 @@ func memory(n int64) string {
 	}
 	return Bytes(n)
 }
+
+// keys writes a number of keys, with thousands apart.
+func keys(n uint64) string {
+	if n == 1 {
+		return "1 key"
+	}
+	return count(float64(n)) + " keys"
+}

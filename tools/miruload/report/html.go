@@ -10,6 +10,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"gonum.org/v1/plot/vg"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
@@ -61,8 +62,8 @@ func RunHTML(out io.Writer, r *result.Run) error {
 	m := r.Machine
 	p := page{
 		Title: "Load on " + r.Load.Target,
-		Preamble: []string{headline(r), fmt.Sprintf("Measured %s on %s, %d cores (Linux %s, %s), by miruload %s.",
-			r.Started.Format("2006-01-02 15:04 UTC"), m.CPU, m.Cores, m.Kernel, m.Go, r.Version)},
+		Preamble: []string{headline(r), fmt.Sprintf("Measured %s on %s, %s (Linux %s, %s), by miruload %s.",
+			r.Started.Format("2006-01-02 15:04 UTC"), m.CPU, plural.Of(m.Cores, "core"), m.Kernel, m.Go, r.Version)},
 	}
 	p.Preamble = append(p.Preamble, remarks(r)...)
 	for _, s := range []section{latencies(r), servers(r)} {
@@ -131,7 +132,7 @@ func benchCharts(b *result.Bench) []chart {
 	}
 	var all []chart
 	for _, l := range loads {
-		name := fmt.Sprintf("%s, %d callers: ", l.work, l.callers)
+		name := fmt.Sprintf("%s, %s: ", l.work, plural.Of(l.callers, "caller"))
 		tail := chart{title: name + "latency by percentile", y: milliseconds, logY: true, tail: true}
 		time := chart{title: name + "p99 over time", x: seconds, y: milliseconds, logY: true}
 		for _, c := range b.Cells {

@@ -8,6 +8,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"gonum.org/v1/plot/plotter"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
@@ -50,8 +51,8 @@ func StudyHTML(out io.Writer, s *result.Study) error {
 
 func studyHead(s *result.Study) string {
 	m := s.Machine
-	return fmt.Sprintf("Measured %s in %.0f s on %s, %d cores, %s of memory, %s (Linux %s, %s), by miruload %s.",
-		s.Started.Format("2006-01-02 15:04 UTC"), s.Seconds, m.CPU, m.Cores, Bytes(m.MemoryBytes), m.System, m.Kernel, m.Go, s.Version)
+	return fmt.Sprintf("Measured %s in %.0f s on %s, %s, %s of memory, %s (Linux %s, %s), by miruload %s.",
+		s.Started.Format("2006-01-02 15:04 UTC"), s.Seconds, m.CPU, plural.Of(m.Cores, "core"), Bytes(m.MemoryBytes), m.System, m.Kernel, m.Go, s.Version)
 }
 
 func sectionOf(t result.Table) section {

@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
@@ -32,8 +33,8 @@ func headline(r *result.Run) string {
 	if l.Rate > 0 {
 		loop = count(l.Rate) + " operations due per second"
 	}
-	return fmt.Sprintf("%s: %s over %s keys (%s), values of %d B, %d callers, connections: %d, %s, %g s",
-		l.Target, l.Mix, count(float64(l.Keys)), l.Distribution, l.ValueBytes, l.Callers, l.Connections, loop, r.Seconds)
+	return fmt.Sprintf("%s: %s over %s (%s), values of %d B, %s, connections: %d, %s, %g s",
+		l.Target, l.Mix, keys(l.Keys), l.Distribution, l.ValueBytes, plural.Of(l.Callers, "caller"), l.Connections, loop, r.Seconds)
 }
 
 func latencies(r *result.Run) section {
@@ -78,17 +79,17 @@ func remarks(r *result.Run) []string {
 		say("%d failed: %s", r.Errors[reason], reason)
 	}
 	if r.Missing > 0 {
-		say("%d reads found no key", r.Missing)
+		say("%s found no key", plural.Of(r.Missing, "read"))
 	}
 	if r.Unsent > 0 {
-		say("%d were due and never sent, and count with the time they waited: take more callers, or a lower rate", r.Unsent)
+		say("%s due and never sent, and the wait counts as latency: take more callers, or a lower rate", plural.Choose(r.Unsent, "was", "were"))
 	}
 	if r.OtherCPUPercent >= noisyPercent && len(r.Servers) > 0 {
 		say("others took %.0f %% of a core meanwhile: trust no throughput or latency here", r.OtherCPUPercent)
 	}
 	all = append(all, r.Notes...)
 	if v := r.Verify; v != nil {
-		say("%d reads checked, %d wrong (%d writes of unknown outcome, %d values of earlier runs)", v.Reads, v.Wrong, v.Unknown, v.Unverified)
+		say("%s checked, %d wrong (%s of unknown outcome, %s of earlier runs)", plural.Of(v.Reads, "read"), v.Wrong, plural.Of(v.Unknown, "write"), plural.Of(v.Unverified, "value"))
 		for _, example := range v.Examples {
 			say("  wrong: %s", example)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 )
@@ -58,9 +59,9 @@ func (r *run) scan(ctx context.Context, w walk) (*pass, error) {
 	watching.Wait()
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("after %d keys: %w", p.keys, err)
+		return nil, fmt.Errorf("after %s: %w", plural.Of(p.keys, "key"), err)
 	case p.keys != r.there:
-		return nil, fmt.Errorf("%d keys were found, and there are %d", p.keys, r.there)
+		return nil, fmt.Errorf("found %d of %s", p.keys, plural.Of(r.there, "key"))
 	}
 	r.say("scanned %s keys by %s in %v: the router grew by %s", report.Count(float64(p.keys)), p.name, p.took.Round(time.Second), report.Bytes(p.growth()))
 	return p, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
@@ -29,10 +30,10 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		Started: began.UTC().Truncate(time.Second), Machine: result.ThisMachine(),
 		Title: "How cost grows",
 		Intro: []string{
-			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, %d callers of the Go client (%d where shards are varied), 16 shards, three stores and a router. ",
-				report.Count(keys), valueBytes, callers, many) +
+			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, %s of the Go client (%d where shards are varied), 16 shards, three stores and a router. ",
+				report.Count(keys), valueBytes, plural.Of(callers, "caller"), many) +
 				"Cost is user and system CPU time of all server processes per operation.",
-			fmt.Sprintf("Each point was measured for %v, %d times; medians count. The client runs on the same cores.", c.Window, c.Rounds),
+			fmt.Sprintf("Each point was measured for %v, %s; medians count. The client runs on the same cores.", c.Window, plural.Of(c.Rounds, "time")),
 		},
 	}
 	for _, a := range axes() {

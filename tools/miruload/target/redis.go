@@ -8,6 +8,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // redisKV is Redis, or whoever speaks its protocol. Each caller has a TCP
@@ -88,7 +90,7 @@ func (r redisKV) Scan(context.Context, []byte, int) (records int, err error) {
 type unacknowledged struct{ got, want int }
 
 func (u unacknowledged) Error() string {
-	return fmt.Sprintf("%d of %d replicas acknowledged", u.got, u.want)
+	return fmt.Sprintf("%d of %s acknowledged", u.got, plural.Of(u.want, "replica"))
 }
 
 func (r redisKV) Explain(err error) Failure {

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // stir runs a real cluster some of whose processes have the bug, and expects
@@ -26,7 +28,7 @@ func (m *mutant) stir(overlay string, files []string) error {
 		if err == nil {
 			err = errors.New("it ended well")
 		}
-		return fmt.Errorf("miruchaos found nothing in %d rounds: %w\n%s", m.rounds, err, out[max(0, len(out)-300):])
+		return fmt.Errorf("miruchaos found nothing in %s: %w\n%s", plural.Of(m.rounds, "round"), err, out[max(0, len(out)-300):])
 	}
 	fmt.Fprintf(m.out, "%-32s round %s  %4.1f s  %s\n", m.name(), broken[1], time.Since(began).Seconds(), broken[2])
 	return nil

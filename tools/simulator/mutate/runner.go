@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // runner runs all patches, from the root of the module.
@@ -170,7 +172,7 @@ func (m *mutant) hunt() error {
 	out, err := exec.Command(m.binary(), "-seeds", fmt.Sprint(m.seeds)).CombinedOutput()
 	find := found.FindSubmatch(out)
 	if err == nil || find == nil {
-		return fmt.Errorf("%d seeds found nothing: %s", m.seeds, out)
+		return fmt.Errorf("%s found nothing: %s", plural.Of(m.seeds, "seed"), out)
 	}
 	text := string(find[3])
 	if len(text) > 140 {

@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
 )
 
 // Campaign runs many seeds, one after another, until one fails.
@@ -49,8 +51,8 @@ func (c *Campaign) Run() error {
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%d seeds in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d sent in vain, %d moves, %d shards formed anew, both in %d runs, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
-		c.Seeds, took.Seconds(), float64(c.Seeds)/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d sent in vain, %d moves, %d shards formed anew, both in %d runs, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+		plural.Of(c.Seeds, "seed"), took.Seconds(), float64(c.Seeds)/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Reformed, sum.Both, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
