@@ -38,7 +38,7 @@ type fakePD struct {
 }
 
 func (f *fakePD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
-	known := &pdpb.DiscoverResponse{Cluster: 1, Pds: []string{f.addr}}
+	known := &pdpb.DiscoverResponse{Cluster: 0xabc, Pds: []string{f.addr}}
 	if f.router != "" && f.asked.Add(1) > 2 {
 		known.Routers = []*pdpb.RouterReport{{GrpcAddr: f.router}}
 	}
