@@ -3,7 +3,7 @@ package rocks
 import (
 	"fmt"
 
-	"golang.org/x/sys/unix"
+	"github.com/miruvor/miruvor/internal/diskspace"
 )
 
 // checkRoom refuses a disk that cannot take what an open may write: all that
@@ -11,13 +11,13 @@ import (
 // aborts the process in an assertion when the first write after an open fails,
 // and nobody would read in that what to do.
 func checkRoom(c Config) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(c.Dir, &fs); err != nil {
-		return fmt.Errorf("rocks: ask for the room in %s: %w", c.Dir, err)
+	space, err := diskspace.Of(c.Dir)
+	if err != nil {
+		return fmt.Errorf("rocks: %w", err)
 	}
-	if free := fs.Bavail * uint64(fs.Bsize); free < c.MaxTotalWALBytes {
+	if space.Below(c.MaxTotalWALBytes) {
 		return fmt.Errorf("%w: %s: %d MiB are free, an open may need %d MiB: make room on its file system, then start again",
-			ErrDiskFull, c.Dir, free>>20, c.MaxTotalWALBytes>>20)
+			ErrDiskFull, c.Dir, space.FreeBytes>>20, c.MaxTotalWALBytes>>20)
 	}
 	return nil
 }

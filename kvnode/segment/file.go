@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync/atomic"
 	"syscall"
 	"unsafe"
@@ -95,11 +96,17 @@ func (f *file) write(records []byte) error {
 	return nil
 }
 
-// publish makes the first n bytes of records count.
-func (f *file) publish(n uint32) {
+// publish makes the first n bytes of records count, and reports whether the header
+// took the new length. A copy-on-write file system needs a new block for the mapped
+// page after each writeback, and raises SIGBUS if it is full. A log on a disk can
+// ignore that: its published length may lag.
+func (f *file) publish(n uint32) (ok bool) {
 	f.kept = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { ok = recover() == nil }()
 	atomic.StoreUint64(word, littleEndian(published(n, f.sum)))
+	return true
 }
 
 func (f *file) close() {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
@@ -71,16 +72,16 @@ func inMemory(magic uint32) bool { return magic == unix.TMPFS_MAGIC || magic == 
 // lie beside the files of the old one.
 func (d *Dir) checkSize() error {
 	path := d.options.Path
-	var fs unix.Statfs_t
-	if err := unix.Statfs(path, &fs); err != nil {
-		return fmt.Errorf("ask for the size of the raft log's file system: %w", err)
+	space, err := diskspace.Of(path)
+	if err != nil {
+		return fmt.Errorf("the raft log directory: %w", err)
 	}
 	ours, err := d.bytes()
 	if err != nil {
 		return err
 	}
-	free := int64(fs.Bavail)*fs.Bsize + ours
-	if need := 2 * d.options.BudgetBytes; free < need {
+	free := int64(space.FreeBytes) + ours
+	if need := 2 * d.options.BudgetBytes; space.CapacityBytes > 0 && free < need {
 		return fmt.Errorf("%w: %s has %s for %s, and twice the budget of %s is needed; make room there (a tmpfs: mount it larger; docker: --shm-size), name another place with --raft-log-dir, or lower the budget",
 			ErrTooSmall, mountOf(path), bytesText(free), path, bytesText(d.options.BudgetBytes))
 	}

@@ -78,6 +78,14 @@ func (w *Writer) addSpare() error {
 	return nil
 }
 
+// RotateIfDue goes on in the next file if the current one has reached its size and
+// the next is recorded. Write does this itself.
+func (w *Writer) RotateIfDue() {
+	if w.full() && w.spare != nil && w.spare.name.number <= w.vouched.Newest {
+		w.rotate()
+	}
+}
+
 // rotate goes on in the spare file.
 func (w *Writer) rotate() {
 	if w.current != nil {

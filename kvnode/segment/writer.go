@@ -103,9 +103,7 @@ func (w *Writer) Span() Span {
 // makes old files go.
 func (w *Writer) Write(frames []raftlog.Frame) error {
 	w.turn++
-	if w.full() && w.spare != nil && w.spare.name.number <= w.vouched.Newest {
-		w.rotate()
-	}
+	w.RotateIfDue()
 	w.records.reset(w.current.sum)
 	if w.current.length == 0 && w.before.Number > 0 {
 		w.records.seal(w.before.Number, w.before.Length)
@@ -143,8 +141,10 @@ func (w *Writer) append(records []byte, reserve bool) error {
 	} else if err != nil {
 		return fmt.Errorf("write the raft log: %w", err)
 	}
-	if !w.dir.options.Disk {
-		w.current.publish(w.current.length)
+	if f := w.current; !w.dir.options.Disk && !f.publish(f.length) {
+		f.length -= uint32(len(records))
+		f.kept = f.length
+		return fmt.Errorf("%w: the file system cannot update the header of %s", ErrFull, f.name)
 	}
 	w.total += int64(len(records))
 	w.held(w.current.name.number).bytes += int64(len(records))

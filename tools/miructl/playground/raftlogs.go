@@ -7,7 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
 )
 
 // The stores keep their Raft logs in memory that outlives a process, below
@@ -47,8 +48,8 @@ func raftLogs(dir string, stores int, onDisk bool) (string, error) {
 }
 
 func roomy(mount string, need uint64) bool {
-	var fs syscall.Statfs_t
-	return syscall.Statfs(mount, &fs) == nil && fs.Bavail*uint64(fs.Bsize) >= need
+	space, err := diskspace.Of(mount)
+	return err == nil && !space.Below(need)
 }
 
 // sweep removes the logs of data directories that were deleted or that name

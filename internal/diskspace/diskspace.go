@@ -1,0 +1,37 @@
+// Package diskspace measures the file system of a directory. It has no state and
+// imports no other package of the project.
+package diskspace
+
+import (
+	"cmp"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// Space is the size of a file system. Both fields are zero if it reports none,
+// as ramfs and some FUSE file systems do.
+type Space struct {
+	CapacityBytes uint64
+	// FreeBytes leaves out what is reserved for root.
+	FreeBytes uint64
+}
+
+// Of measures the file system that holds path.
+func Of(path string) (Space, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(path, &fs); err != nil {
+		return Space{}, fmt.Errorf("measure the free space of %s: %w", path, err)
+	}
+	return fromStatfs(&fs), nil
+}
+
+// fromStatfs counts blocks in units of Frsize. Bsize is the preferred size of a
+// transfer, which on FUSE can be 256 times larger.
+func fromStatfs(fs *unix.Statfs_t) Space {
+	unit := uint64(cmp.Or(fs.Frsize, fs.Bsize))
+	return Space{CapacityBytes: fs.Blocks * unit, FreeBytes: fs.Bavail * unit}
+}
+
+// Below reports whether fewer than that many bytes are known to be free.
+func (s Space) Below(bytes uint64) bool { return s.CapacityBytes > 0 && s.FreeBytes < bytes }
