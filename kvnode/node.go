@@ -45,11 +45,14 @@ type Node struct {
 	transport *transport.Transport
 	snapshots *snapshot.Sender
 	store     *store.Store
+	monitor   *monitor // set before phase becomes ""
 
 	// admitted is closed when the placement driver has accepted this life.
 	admitted chan struct{}
 	// phase says what the node waits for, "" when it serves.
 	phase atomic.Pointer[string]
+	// reportNow asks for an early report; answered signals the answer to a report.
+	reportNow, answered chan struct{}
 	// fatal ends Run.
 	fatal    chan error
 	stopping chan struct{}
@@ -67,6 +70,7 @@ func New(c Config) (*Node, error) {
 	n := &Node{
 		config: c, admitted: make(chan struct{}), stopping: make(chan struct{}),
 		visitors: newVisitors(), fatal: make(chan error, 1), health: health.NewServer(),
+		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
 	n.enter("starting")
 	if err := listen.Told(c.Addr, c.AdvertiseAddr); err != nil {
@@ -101,7 +105,7 @@ func (n *Node) ready() error {
 	if phase := *n.phase.Load(); phase != "" {
 		return errors.New(phase)
 	}
-	return nil
+	return n.monitor.ready()
 }
 
 // Run serves until ctx ends or the node must stop, and returns why.
@@ -171,6 +175,7 @@ func (n *Node) openEngine() error {
 
 // serve runs the node until it shall stop.
 func (n *Node) serve(ctx context.Context) error {
+	n.startMonitor(ctx)
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
 	n.store.Start()
@@ -185,6 +190,9 @@ func (n *Node) serve(ctx context.Context) error {
 		n.depart()
 		return nil
 	case err := <-n.fatal:
+		if n.store.Failed() {
+			n.reportFailure(err)
+		}
 		return err
 	}
 }
@@ -243,7 +251,9 @@ func (n *Node) close() error {
 	if n.local != nil {
 		n.local.Close()
 	}
-	if n.engine != nil {
+	// After a fault the engine stays open, as in a crash: closing RocksDB writes,
+	// and a write after a failed one aborts the process.
+	if n.engine != nil && (n.store == nil || !n.store.Failed()) {
 		err = errors.Join(err, n.engine.Close())
 	}
 	return err

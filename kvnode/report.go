@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/pd/client"
@@ -30,22 +29,42 @@ func (n *Node) report(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	wake := make(chan struct{}, 1)
 	n.loops.Go(func() {
 		for n.store.Changed(ctx) {
-			select {
-			case wake <- struct{}{}:
-			default:
-			}
+			signal(n.reportNow)
 		}
 	})
 	r := &reporter{node: n}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
-		Identity: n.registration(), Interval: time.Second, Wake: wake,
+		Identity: n.registration(), Interval: time.Second, Wake: n.reportNow,
 		Report: r.report, Obey: r.obey,
 	})
 	if err != nil && ctx.Err() == nil {
 		n.fail(err)
+	}
+}
+
+// reportFailure tells the placement driver why the store stops, so that cluster
+// health can name the cause. It gives up after half a second.
+func (n *Node) reportFailure(err error) {
+	n.config.Log.Error("stopping", "cause", err)
+	n.monitor.failure.Store(&err)
+	timeout := time.After(500 * time.Millisecond)
+	for range 2 { // the first answer may belong to an earlier report
+		signal(n.reportNow)
+		select {
+		case <-n.answered:
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// signal sends on c unless that would block.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
@@ -75,6 +94,7 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 }
 
 func (r *reporter) obey(o *pdpb.Orders) {
+	signal(r.node.answered)
 	if !r.node.store.Heeds(o.Term) {
 		r.node.config.Log.Warn("a placement driver that does not lead any more gives orders; they are not obeyed", "term", o.Term)
 		return
@@ -91,14 +111,8 @@ func (r *reporter) obey(o *pdpb.Orders) {
 
 // stats are the node's own figures.
 func (n *Node) stats() *pdpb.StoreStats {
-	s := &pdpb.StoreStats{
-		LogBytes: n.store.LogBytes(), LogLimitBytes: uint64(n.config.RetainBytes), LogState: n.store.LogState(),
-		WriteMicros: n.store.WriteMicros(), MaxReplicas: uint32(n.config.MaxReplicas),
-	}
-	var fs unix.Statfs_t
-	if err := unix.Statfs(n.config.DataDir, &fs); err == nil {
-		s.CapacityBytes = fs.Blocks * uint64(fs.Bsize)
-		s.AvailableBytes = fs.Bavail * uint64(fs.Bsize)
-	}
+	s := n.monitor.stats()
+	s.LogBytes, s.LogLimitBytes, s.LogState = n.store.LogBytes(), uint64(n.config.RetainBytes), n.store.LogState()
+	s.WriteMicros, s.MaxReplicas = n.store.WriteMicros(), uint32(n.config.MaxReplicas)
 	return s
 }

@@ -22,6 +22,11 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.job }} {{ $labels.instance }} does not answer"
+      - alert: MiruvorStoreProblem
+        expr: miruvor_store_problem == 1
+        for: 30s
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}: its /readyz names cause and remedy"
       - alert: MiruvorStoreTakesNoWrites
         expr: miruvor_rocksdb_write_stopped == 1 or increase(miruvor_rocksdb_background_errors[5m]) > 0
         for: 30s

@@ -3,7 +3,6 @@ package store
 import (
 	"math"
 	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 )
@@ -92,23 +91,9 @@ func (w *worker) judgeClocks() {
 		}
 	}
 	own := int64(s.config.Raft.Clock()) - int64(s.config.Raft.Elapsed())
-	next := judge(own, others, s.config.MaxClockSkew.Milliseconds())
-	if next == nil {
-		return
+	if next := judge(own, others, s.config.MaxClockSkew.Milliseconds()); next != nil {
+		s.times.Store(next)
 	}
-	if was := s.times.Swap(next); (was != nil && was.astray) != next.astray {
-		s.tellOfClock(next)
-	}
-}
-
-func (s *Store) tellOfClock(t *timekeeping) {
-	off := time.Duration(t.own-t.median) * time.Millisecond
-	if !t.astray {
-		s.log.Info("this store's clock is with the others' again; it may lead", "ahead", off)
-		return
-	}
-	s.log.Warn("this store's clock is too far from the others': it gives its leaderships away and takes none; set its clock (NTP)",
-		"ahead", off, "allowed", s.config.MaxClockSkew, "fit", t.fit)
 }
 
 // latest is the latest time that a leader here may set.

@@ -129,7 +129,7 @@ func (w *worker) due(h *hosted) bool {
 // While there are as many, the next follow at once: they may expire as fast as they
 // are written. Otherwise they wait for a tick, so that each does not cost an entry.
 func (w *worker) reap(h *hosted) {
-	if h.reaping || !w.due(h) || w.departing || w.store.stalled.Load() {
+	if h.reaping || !w.due(h) || w.departing || w.store.stalledTicks.Load() > 0 {
 		return
 	}
 	h.reaping = true

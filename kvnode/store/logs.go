@@ -33,8 +33,9 @@ type logs struct {
 	// gone are the last frames of replicas that were discarded, to be written
 	// when there is room.
 	gone []raftlog.Frame
-	// trouble is the last thing that was logged as wrong with the files.
-	trouble string
+	// scarceTicks is for how long the room has been below scarceBytes.
+	scarceTicks int
+	errors      logErrors
 }
 
 // scarceBytes is the room below which a worker takes nothing more into its
@@ -73,28 +74,9 @@ func (w *worker) keepLogs() {
 	w.forgetGone()
 	w.freeOldest()
 	span, changed, err := w.logs.writer.Tend()
-	w.logTrouble(err)
+	w.logs.errors.set(addFile, err)
 	if changed {
 		w.whenKept(spanWritten{span})
-	}
-}
-
-// checkLogs looks whether the files are still there: a store that loses them
-// goes on, but must say so while it can still be helped.
-func (w *worker) checkLogs() { w.logTrouble(w.logs.writer.Check()) }
-
-func (w *worker) logTrouble(err error) {
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
-	if text == w.logs.trouble {
-		return
-	}
-	w.logs.trouble = text
-	w.store.logState[w.index].Store(&text)
-	if err != nil {
-		w.store.log.Error("trouble with the files of the log", "dir", w.store.config.LogDir, "worker", w.index, "cause", err)
 	}
 }
 

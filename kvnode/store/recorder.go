@@ -112,6 +112,6 @@ func (e spanWritten) happen(w *worker) { w.recordSpan(e.span) }
 // spanVouched tells a worker that its files are recorded.
 type spanVouched struct{ span segment.Span }
 
-func (e spanVouched) happen(w *worker) { w.logTrouble(w.logs.writer.Vouched(e.span)) }
+func (e spanVouched) happen(w *worker) { w.logs.errors.set(removeFiles, w.logs.writer.Vouched(e.span)) }
 
 func putVouch(b engine.Batch, v segment.Vouch) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }

@@ -147,13 +147,3 @@ func (s *Store) LogBytes() uint64 {
 	}
 	return total
 }
-
-// LogState says what is wrong with the files of the log, "" if nothing is.
-func (s *Store) LogState() string {
-	for i := range s.logState {
-		if text := s.logState[i].Load(); text != nil && *text != "" {
-			return *text
-		}
-	}
-	return ""
-}

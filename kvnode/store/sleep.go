@@ -264,7 +264,7 @@ func (w *worker) meet() {
 // beat tells the other stores that this one lives: not if it stands still for
 // want of room in its log, for then its groups need another leader.
 func (s *Store) beat() {
-	if s.LogState() != "" {
+	if s.logStuck() {
 		return
 	}
 	var met []ident.StoreID

@@ -176,18 +176,18 @@ type Store struct {
 	recorder *recorder
 	readers  *readers
 
-	inFlight atomic.Int64             // bytes of requests not answered
-	commits  pace                     // of the engine
-	syncs    pace                     // of logs on a disk
-	logState []atomic.Pointer[string] // of each worker: what is wrong with its files, "" if nothing
+	inFlight atomic.Int64 // bytes of requests not answered
+	commits  pace         // of the engine
+	syncs    pace         // of logs on a disk
 	faulted  atomic.Bool
 	sleepers atomic.Int64 // replicas that sleep
 	times    atomic.Pointer[timekeeping]
 	runs     atomic.Uint64 // that were applied
 	// syncedRuns is how many of them the last sync covered; the syncer's. It
 	// begins behind: what a life resumes with is not known to be synced.
-	syncedRuns uint64
-	stalled    atomic.Bool // the engine holds writes back
+	syncedRuns   uint64
+	stalledTicks atomic.Int64 // for how long the engine has held writes back
+	diskLow      atomic.Bool
 	// hurry asks the syncer not to wait, departed tells of progress with that.
 	hurry, departed bell
 	// change is told whenever the list of replicas changed.
@@ -229,7 +229,6 @@ func Open(c Config) (*Store, error) {
 		wanting:  map[ident.ShardID]*want{},
 		moving:   newMovements(),
 		stop:     func() {},
-		logState: make([]atomic.Pointer[string], c.Workers),
 	}
 	s.config.Raft.Latest = s.latest
 	s.meter = newMeter(c.Metrics, func() float64 { return float64(s.sleepers.Load()) }, s.skew)

@@ -23,7 +23,11 @@ func (s *Store) tickLoop(ctx context.Context) {
 }
 
 func (s *Store) tick() {
-	s.stalled.Store(s.config.Stalled())
+	if s.config.Stalled() {
+		s.stalledTicks.Add(1)
+	} else {
+		s.stalledTicks.Store(0)
+	}
 	for _, w := range s.workers {
 		w.inbox.tick()
 	}

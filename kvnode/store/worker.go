@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 	"sync/atomic"
 
@@ -109,9 +108,8 @@ func (w *worker) turn() {
 func (w *worker) tick() {
 	w.retry()
 	w.takeUp()
-	if w.ticks++; w.ticks%checkTicks == 0 {
-		w.checkLogs()
-	}
+	w.ticks++
+	w.checkLogs()
 	w.passTime()
 	w.askForStates()
 }
@@ -219,7 +217,9 @@ func (w *worker) crowded(h *hosted, r *Request) *kvpb.ErrorDetail {
 		return nil
 	case h.replica.QueuedWrites() >= maxQueuedWrites:
 		return busy(h.shard, 10, "%d writes wait for shard %v already", maxQueuedWrites, h.shard)
-	case w.store.stalled.Load():
+	case w.store.diskLow.Load() && h.replica.Leads() && !onlyDeletes(r.Call):
+		return busy(h.shard, 100, "the disk of store %v is almost full: it accepts only reads and deletions until it has room", w.store.config.Store)
+	case w.store.stalledTicks.Load() > 0:
 		return busy(h.shard, 50, "the disk of store %v does not keep up; it takes writes again when it has caught up", w.store.config.Store)
 	}
 	return nil
@@ -268,6 +268,7 @@ func (w *worker) collect() bool {
 // nothing of the pass leaves this worker.
 func (w *worker) publish() bool {
 	err := w.logs.write(w.out.Frames)
+	w.logs.errors.set(writeFrames, err)
 	if err == nil {
 		w.logs.stuck = false
 		return true
@@ -277,14 +278,12 @@ func (w *worker) publish() bool {
 		return false
 	}
 	w.logs.stuck = true
-	w.logTrouble(fmt.Errorf("replicas stand still: %w", err))
 	return false
 }
 
 // retry tries again to publish what a full log held back.
 func (w *worker) retry() {
 	if w.logs.stuck && w.publish() {
-		w.logTrouble(nil)
 		w.dispatch()
 		w.serve()
 	}

@@ -65,6 +65,8 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Unsteady:       s.conduct.unsteady(now),
 		Slow:           s.conduct.slow(now),
 		Absent:         s.absent || !s.told,
+		DiskLow:        s.stats.GetDiskLow(),
+		LogBroken:      s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemLogMissing),
 	}
 	if s.promised.Weight != nil {
 		info.Weight = *s.promised.Weight

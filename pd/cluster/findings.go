@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -29,12 +30,12 @@ func (v *View) Findings(now time.Time) []Finding {
 	all = append(all, v.findLeaderless(now)...)
 	all = append(all, v.findLosses(now)...)
 	all = append(all, v.findWaiting(now)...)
-	all = append(all, v.findSilent(now)...)
+	all = append(all, v.findStores(now)...)
 	all = append(all, v.findIdle(now)...)
 	all = append(all, v.findReplicas()...)
 	all = append(all, v.findSharedAddresses()...)
 	if more := len(all) - maxFindings; more > 0 {
-		all = append(all[:maxFindings], found("and %d more findings", more))
+		all = append(all[:maxFindings], found("and %s", plural.Of(more, "more finding")))
 	}
 	return all
 }
@@ -130,7 +131,7 @@ func (v *View) whyLeaderless(sh *shard, now time.Time) (why, todo string) {
 		causes = append(causes, storesInWords(away[state])+" "+stateWord(state))
 	}
 	if dead := v.withoutLog(sh); len(dead) > 0 {
-		causes = append(causes, storesInWords(dead)+" lost their logs of it")
+		causes = append(causes, storesInWords(dead)+" lost the Raft log of it")
 	}
 	switch {
 	case len(causes) == 0:
@@ -190,31 +191,6 @@ func (v *View) findWaiting(now time.Time) []Finding {
 	return []Finding{f.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}
 }
 
-func (v *View) findSilent(now time.Time) []Finding {
-	var all []Finding
-	for _, s := range v.sortedStores() {
-		silence := v.silence(s, now)
-		if silence <= patience || s.promised.State == metapb.StoreState_STORE_STATE_REMOVED || v.unheard(s, now) {
-			continue
-		}
-		since := "for " + inWords(silence)
-		if s.lastReport.IsZero() {
-			since = "since this placement driver leads, for at least " + inWords(silence)
-		}
-		word := stateWord(v.state(s, now))
-		if v.connected(s, now) {
-			word = "silent" // it does not count as disconnected yet
-		}
-		f := found("store %v at %s is %s %s", s.id(), s.promised.Addr, word, since).
-			do("is it running, and can it reach this placement driver?")
-		if v.state(s, now) == metapb.StoreState_STORE_STATE_DOWN {
-			f.Todo += fmt.Sprintf(" if it will not come back, `miructl store remove %v`", s.id())
-		}
-		all = append(all, f)
-	}
-	return all
-}
-
 // findIdle tells of stores that report but do not do as ordered.
 func (v *View) findIdle(now time.Time) []Finding {
 	waiting := map[ident.StoreID]int{}
@@ -223,14 +199,15 @@ func (v *View) findIdle(now time.Time) []Finding {
 			continue
 		}
 		for _, id := range sh.promised.Stores {
-			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && sh.order(s) != nil {
+			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && !s.absent && sh.order(s) != nil {
 				waiting[s.id()]++
 			}
 		}
 	}
 	var all []Finding
 	for _, id := range slices.Sorted(maps.Keys(waiting)) {
-		all = append(all, found("%d shards wait for store %v to set up its replicas as ordered", waiting[id], id).do("look at its log"))
+		all = append(all, found("%s for store %v to set up its replicas as ordered",
+			plural.Choose(waiting[id], "shard waits", "shards wait"), id).do("look at its log"))
 	}
 	return all
 }
@@ -249,11 +226,11 @@ func (v *View) findReplicas() []Finding {
 			}
 		}
 		if len(joining) > 0 {
-			all = append(all, found("%s on store %v wait for their groups to take them in under new names: %s",
+			all = append(all, found("%s on store %v must rejoin with a new ID: %s",
 				replicasInWords(joining), s.id(), s.replicas[joining[0]].Reason))
 		}
 		if len(behind) > 0 {
-			all = append(all, found("%s on store %v lie behind what their leaders' logs hold and need a snapshot", replicasInWords(behind), s.id()))
+			all = append(all, found("%s on store %v fell behind the leader's log and will need a snapshot", replicasInWords(behind), s.id()))
 		}
 	}
 	return all

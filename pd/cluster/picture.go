@@ -46,6 +46,9 @@ type StoreInfo struct {
 	// Unsteady: it came and went lately. Slow: its writes take far longer than
 	// the others'. Absent: its stream has ended, so it may be stopping.
 	Unsteady, Slow, Absent bool
+	// DiskLow: as a leader it refuses writes that add data. LogBroken: its Raft log
+	// is full or gone.
+	DiskLow, LogBroken bool
 }
 
 // ShardInfo is one shard.

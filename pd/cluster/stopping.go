@@ -19,7 +19,7 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	for _, sh := range v.shardsOf(stops) {
 		reports := make(map[ident.StoreID]*pdpb.ReplicaReport)
 		for _, s := range v.stores {
-			if r := s.replicas[sh.id()]; r != nil && s.told && v.connected(s, now) {
+			if r := s.replicas[sh.id()]; r != nil && s.told && v.connected(s, now) && (s == stops || s.canVote()) {
 				reports[s.id()] = r
 			}
 		}
@@ -31,6 +31,11 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// canVote reports whether the replicas of a connected store can acknowledge writes.
+func (s *store) canVote() bool {
+	return !s.absent && !s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed)
 }
 
 // SafeToStop judges one shard by the reports of all its replicas on stores that

@@ -346,7 +346,7 @@ func TestFindingsNameWhatKeepsAShardFromRunning(t *testing.T) {
 	lost := running(1, 3, 0, 0)
 	lost.State, lost.Reason = pdpb.ReplicaState_REPLICA_STATE_JOINING, "its log is damaged"
 	w.report(3, false, lost)
-	w.wants(inOneLine(w.Findings(w.now)), []string{"1 replica (of shard 1) on store 3 wait for their groups to take them in under new names: its log is damaged"})
+	w.wants(inOneLine(w.Findings(w.now)), []string{"1 replica (of shard 1) on store 3 must rejoin with a new ID: its log is damaged"})
 	w.wants(w.Status(w.now).ShardsFullyReplicated, 1)
 }
 

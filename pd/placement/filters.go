@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -20,10 +21,10 @@ type filter struct {
 
 // hosting is the chain that a store must pass to take a replica. The cheap and
 // telling ones come first.
-var hosting = []filter{stateFilter, holdsFilter, steadyFilter, reachFilter, slowFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
+var hosting = []filter{stateFilter, holdsFilter, steadyFilter, reachFilter, slowFilter, logFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading is the chain that a store must pass to be given a leadership.
-var leading = []filter{stateFilter, voterFilter, steadyFilter, reachFilter, slowFilter, weightFilter, transfersFilter}
+var leading = []filter{stateFilter, voterFilter, steadyFilter, reachFilter, slowFilter, logFilter, lowDiskFilter, weightFilter, transfersFilter}
 
 var stateFilter = filter{
 	"state",
@@ -77,6 +78,41 @@ var slowFilter = filter{
 	"slow",
 	func(s *Scene, _ *Question, at int) bool { return s.Stores[at].Slow },
 	func(*Scene, *Question, int) string { return "its writes take far longer than those of other stores" },
+}
+
+var logFilter = filter{
+	"log",
+	func(s *Scene, _ *Question, at int) bool { return s.Stores[at].LogBroken },
+	func(*Scene, *Question, int) string { return "its Raft log is full or gone" },
+}
+
+var lowDiskFilter = filter{
+	"disk",
+	func(s *Scene, q *Question, at int) bool { return s.Stores[at].DiskLow != s.OutOfSpace(q.Shard) },
+	func(s *Scene, _ *Question, at int) string {
+		if s.Stores[at].DiskLow {
+			return "its disk is almost full"
+		}
+		return "it would accept writes that fill the disks of stores that the shard needs for a majority"
+	},
+}
+
+// OutOfSpace reports whether a shard has no majority without its stores that are
+// low on disk. One of those should lead it then, and so refuse new data. Under any
+// other leader they would fill up and stop, and reads would fail too.
+func (s *Scene) OutOfSpace(sh *cluster.ShardInfo) bool {
+	if !s.AnyDiskLow {
+		return false
+	}
+	low := 0
+	for i := range sh.Peers {
+		p := &sh.Peers[i]
+		if p.Votes() && p.Live && s.Store(p.Store()).DiskLow {
+			low++
+		}
+	}
+	voters, live := sh.Voters()
+	return low > 0 && 2*(live-low) <= voters
 }
 
 var weightFilter = filter{

@@ -14,7 +14,9 @@ type Scene struct {
 	*cluster.Picture
 	Rules Rules
 	*Ledger
-	topology topology
+	// AnyDiskLow says that a connected store is low on disk.
+	AnyDiskLow bool
+	topology   topology
 	// wanted is how many voters a shard shall have on these stores.
 	wanted int
 }
@@ -23,6 +25,7 @@ type Scene struct {
 func NewScene(p *cluster.Picture, r Rules) *Scene {
 	s := &Scene{Picture: p, Rules: r, Ledger: newLedger(p), topology: newTopology(p, r)}
 	s.wanted = r.Wanted(s.topology.places(func(at int) bool { return p.Stores[at].MayHost() }, len(p.Stores)))
+	s.AnyDiskLow = slices.ContainsFunc(p.Stores, func(s cluster.StoreInfo) bool { return s.DiskLow && s.Connected() })
 	return s
 }
 

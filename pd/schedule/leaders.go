@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planLeaders first frees slow stores, then moves leaderships
+// planLeaders first frees stores that are unfit to lead, then moves leaderships
 // from those that lead most to those that lead least. It stops where a move
 // would make the receiver lead more than the giver: so no move can be undone
 // for the reason for which it was made.
 func planLeaders(ps *pass) {
-	ps.freeSlow()
+	ps.freeUnfit()
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
 		source := ps.leadsMost(spent)
@@ -49,10 +49,11 @@ func receives(s *cluster.StoreInfo) bool {
 	return s.Connected() && s.Weight > 0 && !s.Slow && !s.Absent && !s.Draining && !s.Unsteady
 }
 
-// freeSlow takes leaderships away from stores that are slow.
-func (ps *pass) freeSlow() {
+// freeUnfit takes leaderships away from stores that should not have them.
+func (ps *pass) freeUnfit() {
 	for at := range ps.Stores {
-		if store := &ps.Stores[at]; !store.Connected() || !store.Slow {
+		store := &ps.Stores[at]
+		if !store.Connected() || !store.Slow && !store.LogBroken && !ps.AnyDiskLow {
 			continue
 		}
 		_, led := ps.shardsOf()
@@ -60,12 +61,29 @@ func (ps *pass) freeSlow() {
 			if ps.full(true) {
 				return
 			}
-			ps.free(int(i))
+			if why := ps.whyUnfit(store, &ps.Shards[i]); why != "" {
+				ps.free(int(i), why)
+			}
 		}
 	}
 }
 
-func (ps *pass) free(i int) {
+// whyUnfit says why a store should not lead a shard, "" if it may.
+func (ps *pass) whyUnfit(store *cluster.StoreInfo, sh *cluster.ShardInfo) string {
+	switch {
+	case store.Slow:
+		return "is slow"
+	case store.LogBroken:
+		return "has a full or missing Raft log"
+	case store.DiskLow == ps.OutOfSpace(sh):
+		return ""
+	case store.DiskLow:
+		return "is low on disk"
+	}
+	return "accepts writes for which its followers have no room"
+}
+
+func (ps *pass) free(i int, why string) {
 	sh := &ps.Shards[i]
 	if sh.Barred != "" || sh.Joint || ps.busy[i] {
 		return
@@ -76,7 +94,7 @@ func (ps *pass) free(i int) {
 	if !ok {
 		return
 	}
-	ps.add(i, operator.Of(sh).LedBy(heir), true, "store %v is slow", from)
+	ps.add(i, operator.Of(sh).LedBy(heir), true, "store %v %s", from, why)
 }
 
 // handover is the leadership of a shard that goes from a store to another.

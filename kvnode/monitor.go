@@ -1,0 +1,127 @@
+package kvnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// monitorInterval is short enough that a store at full speed cannot write its way
+// from lowBytes to a full disk between two checks.
+const monitorInterval = 250 * time.Millisecond
+
+// monitored is what the monitor needs of the store.
+type monitored interface {
+	Problems() []*pdpb.StoreProblem
+	SetDiskLow(bool)
+	Fail(error)
+}
+
+// monitor is the one source of a store's problems for its log, /readyz, the
+// metric miruvor_store_problem and the placement driver.
+type monitor struct {
+	store monitored
+	disk  diskGuard
+	log   *slog.Logger
+	// changed is called when a problem begins or ends.
+	changed func()
+
+	// latest holds the disk figures and problems of the last check; immutable.
+	latest atomic.Pointer[pdpb.StoreStats]
+	// failure is the fault that stops the store, nil while it runs.
+	failure atomic.Pointer[error]
+}
+
+// startMonitor makes the first check, and goes on checking until ctx ends.
+func (n *Node) startMonitor(ctx context.Context) {
+	n.monitor = &monitor{
+		store: n.store, log: n.config.Log, changed: func() { signal(n.reportNow) },
+		disk: diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.logDir, measure: diskspace.Of},
+	}
+	n.monitor.check()
+	n.monitor.register(n.config.Metrics)
+	n.loops.Go(func() { n.monitor.run(ctx) })
+}
+
+func (m *monitor) register(r prometheus.Registerer) {
+	for _, kind := range pdpb.ProblemKinds() {
+		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "miruvor_store_problem", ConstLabels: prometheus.Labels{"kind": kind},
+			Help: "1 while the store has a problem of this kind; its /readyz names cause and remedy.",
+		}, func() float64 {
+			if m.stats().HasProblem(kind) {
+				return 1
+			}
+			return 0
+		})
+	}
+}
+
+func (m *monitor) run(ctx context.Context) {
+	tick := time.NewTicker(monitorInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			m.check()
+		}
+	}
+}
+
+// check acts on the state of the disk and logs each problem that began or ended.
+func (m *monitor) check() {
+	problems, err := m.disk.check()
+	m.store.SetDiskLow(m.disk.low)
+	now := &pdpb.StoreStats{
+		CapacityBytes: m.disk.space.CapacityBytes, AvailableBytes: m.disk.space.FreeBytes, DiskLow: m.disk.low,
+		Problems: append(m.store.Problems(), problems...),
+	}
+	before := m.latest.Swap(now)
+	if err != nil {
+		m.store.Fail(err)
+		return
+	}
+	for _, p := range now.Problems {
+		if !before.HasProblem(p.Kind) {
+			m.log.Error("this store has a problem", "kind", p.Kind, "what", p.What, "todo", p.Todo)
+			m.changed()
+		}
+	}
+	for _, p := range before.GetProblems() {
+		if !now.HasProblem(p.Kind) {
+			m.log.Info("a problem of this store has ended", "kind", p.Kind)
+			m.changed()
+		}
+	}
+}
+
+// stats returns a new message with the result of the last check.
+func (m *monitor) stats() *pdpb.StoreStats {
+	s := proto.CloneOf(m.latest.Load())
+	if err := m.failure.Load(); err != nil {
+		s.Problems = []*pdpb.StoreProblem{{Kind: pdpb.ProblemFailed, What: (*err).Error(), Todo: "remove the cause, then start it again"}}
+	}
+	return s
+}
+
+// ready returns all problems as one error, nil if there are none.
+func (m *monitor) ready() error {
+	var all []error
+	for _, p := range m.stats().Problems {
+		all = append(all, fmt.Errorf("%s: %s; to do: %s", p.Kind, p.What, p.Todo))
+	}
+	return errors.Join(all...)
+}

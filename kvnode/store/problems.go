@@ -1,0 +1,149 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// logStep is an operation on a worker's log files that can fail.
+type logStep int
+
+const (
+	checkFiles logStep = iota
+	writeFrames
+	admitEntries
+	addFile
+	removeFiles
+	logSteps
+)
+
+// logErrors holds the latest error of each step, so that the success of one step
+// never hides the failure of another. The worker writes, any goroutine reads.
+type logErrors [logSteps]atomic.Pointer[error]
+
+func (l *logErrors) set(step logStep, err error) {
+	if err != nil {
+		l[step].Store(new(err))
+	} else if l[step].Load() != nil {
+		l[step].Store(nil)
+	}
+}
+
+// backpressureTicks is how long the log or the engine may hold writes back before
+// that is a problem and no longer a burst of load: 10 s at the default tick.
+const backpressureTicks = 200
+
+// checkLogs runs at each tick. It notices a log that stays at its size limit, and
+// files that were removed under the running store.
+func (w *worker) checkLogs() {
+	l := &w.logs
+	if l.writer.Room() >= scarceBytes {
+		l.scarceTicks = 0
+		l.errors.set(admitEntries, nil)
+	} else if l.scarceTicks++; l.scarceTicks >= backpressureTicks {
+		// A file that grew to the limit while no other could be created is freed only
+		// after a rotation, and no write is admitted that would cause one.
+		l.writer.RotateIfDue()
+		l.errors.set(admitEntries, fmt.Errorf("%w: its files have reached their size limit", segment.ErrFull))
+	}
+	if w.ticks%checkTicks == 0 {
+		l.errors.set(checkFiles, l.writer.Check())
+	}
+}
+
+// logStuck reports whether a worker cannot write its frames.
+func (s *Store) logStuck() bool {
+	return slices.ContainsFunc(s.workers, func(w *worker) bool { return w.logs.errors[writeFrames].Load() != nil })
+}
+
+// Problems lists what the store knows to be wrong with itself, one of each kind.
+func (s *Store) Problems() []*pdpb.StoreProblem {
+	all := s.logProblems()
+	if s.stalledTicks.Load() >= backpressureTicks {
+		all = append(all, &pdpb.StoreProblem{
+			Kind: pdpb.ProblemWritesStalled,
+			What: "its database has stopped writes because flushes and compactions do not keep up",
+			Todo: "check its disk, write less, or add a store",
+		})
+	}
+	if t := s.times.Load(); t != nil && t.astray {
+		all = append(all, &pdpb.StoreProblem{
+			Kind: pdpb.ProblemClockSkew,
+			What: fmt.Sprintf("its clock differs from those of the other stores by %v, more than %v, so it avoids leading",
+				time.Duration(t.own-t.median)*time.Millisecond, s.config.MaxClockSkew),
+			Todo: "synchronize its clock (NTP)",
+		})
+	}
+	return all
+}
+
+// LogState says what is wrong with the files of the log, "" if nothing is.
+func (s *Store) LogState() string {
+	if all := s.logProblems(); len(all) > 0 {
+		return all[0].What
+	}
+	return ""
+}
+
+func (s *Store) logProblems() (all []*pdpb.StoreProblem) {
+	for step := range logSteps {
+		for _, w := range s.workers {
+			err := w.logs.errors[step].Load()
+			if err == nil {
+				continue
+			}
+			p := logProblem(s.config.LogDir, *err)
+			if !slices.ContainsFunc(all, func(q *pdpb.StoreProblem) bool { return q.Kind == p.Kind }) {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+func logProblem(dir string, err error) *pdpb.StoreProblem {
+	switch {
+	case errors.Is(err, segment.ErrVanished):
+		return &pdpb.StoreProblem{
+			Kind: pdpb.ProblemLogMissing,
+			What: "its Raft log is gone: files in " + dir + " were removed or replaced",
+			Todo: "stop what cleans that directory (systemd: RemoveIPC=no), then restart the store with SIGTERM, one store at a time",
+		}
+	case errors.Is(err, segment.ErrFull):
+		return &pdpb.StoreProblem{
+			Kind: pdpb.ProblemLogFull,
+			What: fmt.Sprintf("its replicas accept no writes: %v", err),
+			Todo: "make room on the file system of " + dir + "; if it has room, restart the store",
+		}
+	}
+	return &pdpb.StoreProblem{
+		Kind: pdpb.ProblemLogError,
+		What: fmt.Sprintf("its Raft log cannot be maintained: %v", err),
+		Todo: "check the permissions and the file system of " + dir,
+	}
+}
+
+// SetDiskLow makes the leaders on this store refuse, or accept again, all writes
+// but deletions. Followers go on: they must apply what is committed.
+func (s *Store) SetDiskLow(low bool) { s.diskLow.Store(low) }
+
+// onlyDeletes reports whether a write adds no data.
+func onlyDeletes(r *kvpb.Request) bool {
+	if batch := r.GetBatchWrite(); batch != nil {
+		return !slices.ContainsFunc(batch.Writes, func(w *kvpb.Write) bool { return w.GetDelete() == nil })
+	}
+	return r.GetDelete() != nil || r.GetDeletePage() != nil
+}
+
+// Fail stops the store as a failed write would, for a cause found outside of it.
+func (s *Store) Fail(err error) { s.fault("go on", err) }
+
+// Failed reports whether the store has stopped because of a fault.
+func (s *Store) Failed() bool { return s.faulted.Load() }

@@ -1,0 +1,56 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// findStores reports stores that are missing, and the problems of the others.
+func (v *View) findStores(now time.Time) []Finding {
+	var all []Finding
+	for _, s := range v.sortedStores() {
+		switch {
+		case s.promised.State == metapb.StoreState_STORE_STATE_REMOVED:
+		case v.unheard(s, now):
+		case s.absent || v.silence(s, now) > patience:
+			all = append(all, v.missing(s, now))
+		default:
+			for _, p := range s.stats.GetProblems() {
+				all = append(all, Finding{What: fmt.Sprintf("store %v at %s: %s", s.id(), s.promised.Addr, p.What), Todo: p.Todo})
+			}
+		}
+	}
+	return all
+}
+
+// missing describes a store whose stream has ended or is silent. Its last report
+// often holds the cause.
+func (v *View) missing(s *store, now time.Time) Finding {
+	since := "for " + inWords(v.silence(s, now))
+	if s.lastReport.IsZero() {
+		since = "since this placement driver leads, for at least " + inWords(v.silence(s, now))
+	}
+	word := "silent"
+	switch {
+	case !v.connected(s, now):
+		word = stateWord(v.state(s, now))
+	case s.absent:
+		word = "disconnected"
+	}
+	f := found("store %v at %s is %s %s", s.id(), s.promised.Addr, word, since).
+		do("is it running, and can it reach this placement driver?")
+	separator := " "
+	for _, p := range s.stats.GetProblems() {
+		f.What += "; it last reported: " + p.What
+		if p.Kind == pdpb.ProblemFailed {
+			f.Todo, separator = p.Todo, "; "
+		}
+	}
+	if v.state(s, now) == metapb.StoreState_STORE_STATE_DOWN {
+		f.Todo += fmt.Sprintf("%sif it will not come back, `miructl store remove %v`", separator, s.id())
+	}
+	return f
+}

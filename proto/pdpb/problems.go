@@ -1,0 +1,29 @@
+package pdpb
+
+import "slices"
+
+// The kinds of StoreProblem. docs/operations/monitoring.md explains each.
+const (
+	ProblemLogFull       = "log_full"
+	ProblemLogMissing    = "log_missing"
+	ProblemLogError      = "log_error"
+	ProblemLogSpaceLow   = "log_space_low"
+	ProblemDiskLow       = "disk_low"
+	ProblemDataMissing   = "data_missing"
+	ProblemWritesStalled = "writes_stalled"
+	ProblemClockSkew     = "clock_skew"
+	ProblemFailed        = "failed"
+)
+
+// ProblemKinds lists the kinds that this version reports.
+func ProblemKinds() []string {
+	return []string{
+		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow,
+		ProblemDiskLow, ProblemDataMissing, ProblemWritesStalled, ProblemClockSkew, ProblemFailed,
+	}
+}
+
+// HasProblem reports whether the store has a problem of one of the kinds.
+func (s *StoreStats) HasProblem(kinds ...string) bool {
+	return slices.ContainsFunc(s.GetProblems(), func(p *StoreProblem) bool { return slices.Contains(kinds, p.Kind) })
+}

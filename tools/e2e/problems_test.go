@@ -1,0 +1,147 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
+	c := found(t, 1, 1)
+	s := c.stores[0]
+	c.ctl("kv", "put", "k", "v")
+	if err := os.RemoveAll(s.logDir); err != nil {
+		t.Fatal(err)
+	}
+	c.reportsProblem(s, "log_missing", "its Raft log is gone: files in "+s.logDir)
+
+	s.stop() // the remedy that the finding names
+	s.start()
+	c.settle()
+	c.stillHolds("k", "v")
+}
+
+func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
+	c := plan(t, 1, 1, "--log-retain-bytes=8388608")
+	s, disk := c.stores[0], smallDisk(t, 170<<20)
+	s.replaceFlag("--raft-log-dir", disk)
+	c.begin()
+
+	free := occupyDisk(t, disk, 0)
+	c.reportsProblem(s, "log_space_low", disk)
+	eventually(t, time.Minute, "a write to hit the full log", func() error {
+		miructl(t, "", c.router.addr, "kv", "put", "k", strings.Repeat("v", 64<<10), "--timeout=500ms")
+		return lacksText(fmt.Sprint(s.ready()), "log_full")
+	})
+	c.reportsProblem(s, "log_full", "its replicas accept no writes")
+
+	free()
+	c.settle()
+	c.ctl("kv", "put", "k", "v")
+}
+
+func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
+	c := plan(t, 1, 1)
+	s, disk := c.stores[0], smallDisk(t, 256<<20)
+	s.replaceFlag("--data-dir", disk)
+	c.begin()
+	c.ctl("kv", "put", "k", "v")
+
+	freeFirst := occupyDisk(t, disk, 100<<20)
+	c.reportsProblem(s, "disk_low", disk)
+	eventually(t, time.Minute, "a refusal that names the disk", func() error {
+		return lacksText(miructl(t, "", c.router.addr, "kv", "put", "k", "w", "--timeout=1s").err, "the disk of store 1 is almost full")
+	})
+	c.stillHolds("k", "v")
+
+	freeRest := occupyDisk(t, disk, 1<<20)
+	s.stopsForAFullDisk(disk)
+	c.healthNames("it last reported: ")
+
+	freeFirst()
+	freeRest()
+	s.start()
+	c.settle()
+	c.stillHolds("k", "v")
+}
+
+// reportsProblem follows a problem to cluster health, /readyz, the metric and the log.
+func (c *cluster) reportsProblem(s *process, kind, text string) {
+	c.t.Helper()
+	c.healthNames(text)
+	says(c.t, fmt.Sprint(s.ready()), "503", kind, text)
+	page, err := get("http://" + s.metrics + "/metrics")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	says(c.t, page.body, `miruvor_store_problem{kind="`+kind+`"} 1`)
+	eventually(c.t, time.Minute, "exactly one log line", func() error {
+		if n := strings.Count(proc.Tail(s.spec.Log, 100), kind); n != 1 {
+			return fmt.Errorf("%d lines name %s", n, kind)
+		}
+		return nil
+	})
+}
+
+// healthNames waits until cluster health asks for action and contains the text.
+func (c *cluster) healthNames(text string) {
+	c.t.Helper()
+	eventually(c.t, time.Minute, "cluster health to report it", func() error {
+		got := miructl(c.t, "", c.pd.addr, "cluster", "health")
+		if got.code != 6 {
+			return fmt.Errorf("%+v", got)
+		}
+		return lacksText(got.out, text)
+	})
+}
+
+func (p *process) stopsForAFullDisk(dir string) {
+	p.t.Helper()
+	eventually(p.t, time.Minute, p.spec.Name+" to stop", func() error {
+		how, _ := p.child.Ended()
+		return lacksText(how, "exit status 1")
+	})
+	says(p.t, proc.Tail(p.spec.Log, 1), "the disk is full", dir, "make room")
+}
+
+func lacksText(text, part string) error {
+	if !strings.Contains(text, part) {
+		return fmt.Errorf("%q is not in %q", part, text)
+	}
+	return nil
+}
+
+// occupyDisk fills a file system until only that many bytes are left.
+func occupyDisk(t *testing.T, dir string, left uint64) (free func()) {
+	t.Helper()
+	f, err := os.Create(filepath.Join(dir, fmt.Sprint("filler-", left)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for chunk := make([]byte, 256<<10); !errors.Is(err, unix.ENOSPC); {
+		if space, _ := diskspace.Of(dir); space.FreeBytes <= left {
+			break
+		}
+		if _, err = f.Write(chunk); err != nil && !errors.Is(err, unix.ENOSPC) {
+			t.Fatal(err)
+		}
+	}
+	return func() { os.Remove(f.Name()) }
+}
+
+func (c *cluster) stillHolds(key, value string) {
+	c.t.Helper()
+	if got := c.ctl("kv", "scan"); !strings.Contains(got, key+"\t"+value+"\n") {
+		c.t.Errorf("safety violation: %s=%s is not in %q", key, value, got)
+	}
+}
