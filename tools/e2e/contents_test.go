@@ -107,7 +107,7 @@ func (want contents) compare(got contents) error {
 		return nil
 	}
 	slices.Sort(wrong)
-	return fmt.Errorf("%d of %d records differ:\n%s", len(wrong), len(want), strings.Join(wrong[:min(len(wrong), 10)], "\n"))
+	return fmt.Errorf("safety violation: %d of %d records differ:\n%s", len(wrong), len(want), strings.Join(wrong[:min(len(wrong), 10)], "\n"))
 }
 
 func (c *cluster) expectSamples(want contents) {

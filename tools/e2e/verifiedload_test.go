@@ -54,7 +54,10 @@ func (l *verifiedLoad) finish() {
 	}
 	readJSON(l.t, l.resultFile, &result)
 	l.t.Logf("miruload: %+v", result)
-	if len(result.Errors) > 0 || result.Verify.Wrong > 0 || result.Verify.Reads == 0 {
-		l.t.Error("want checked reads, none of them wrong, and no errors")
+	if result.Verify.Wrong > 0 {
+		l.t.Errorf("safety violation: %d reads were wrong", result.Verify.Wrong)
+	}
+	if len(result.Errors) > 0 || result.Verify.Reads == 0 {
+		l.t.Error("want checked reads and no errors")
 	}
 }
