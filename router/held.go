@@ -18,12 +18,17 @@ type held struct {
 // connection may have open bounds them.
 const freeBytes = 32 << 10
 
-// grow takes up so much, unless there is too much already.
+// grow counts n more bytes if they fit. Bytes that do not fit are never added, not
+// even briefly: other answers and the metric would see them.
 func (h *held) grow(n int) bool {
-	if n == 0 || h.bytes.Add(int64(n)) <= h.max {
+	if n == 0 {
 		return true
 	}
-	h.bytes.Add(int64(-n))
+	for now := h.bytes.Load(); now+int64(n) <= h.max; now = h.bytes.Load() {
+		if h.bytes.CompareAndSwap(now, now+int64(n)) {
+			return true
+		}
+	}
 	return false
 }
 

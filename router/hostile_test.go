@@ -2,9 +2,11 @@ package router_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"strconv"
 	"strings"
@@ -16,6 +18,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/redistest"
@@ -96,22 +99,39 @@ func room(t *testing.T, wanted int) int {
 	return wanted
 }
 
-// Idle connections cost little, and slow nobody down. Both ends are in this
-// process, so the bounds are generous.
+// plainConnection is the memory that this Go version, on this machine, allocates
+// for a connection to a bare net/http server. Other activity can only raise it.
+func plainConnection(t *testing.T) int64 {
+	const n = 100
+	var served atomic.Int32
+	bare := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) }))
+	t.Cleanup(bare.Close)
+	memory() // empties the buffer pools
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	idlers(t, bare.Listener.Addr().String(), "GET / HTTP/1.1\r\nHost: x\r\n\r\n", n)
+	waittest.Until(t, "all are served", func() bool { return served.Load() == n })
+	runtime.ReadMemStats(&after)
+	return int64(after.TotalAlloc-before.TotalAlloc) / n
+}
+
+// Idle connections cost a small multiple of a plain one, and slow nobody down.
+// Both ends and the stacks are counted, so the bounds are generous.
 func TestIdleConnectionsCostLittle(t *testing.T) {
 	n := room(t, 10_000)
 	if testing.Short() {
 		n = 500
 	}
 	h := open(t, 4, router.Config{})
+	plain := plainConnection(t)
 	for _, door := range []struct {
 		name, addr, says, gauge string
 		connections             int
 		each                    int64
 	}{
-		{"Redis", h.router.RedisAddr(), redistest.Encode("ping"), "miruvor_router_redis_clients", n, 16 << 10},
-		{"HTTP", h.router.HTTPAddr(), "GET /v1/kv/gone HTTP/1.1\r\nHost: x\r\n\r\n", "miruvor_router_http_connections", n, 32 << 10},
-		{"gRPC", h.router.Addr(), preface, "miruvor_router_grpc_connections", n / 5, 96 << 10},
+		{"Redis", h.router.RedisAddr(), redistest.Encode("ping"), "miruvor_router_redis_clients", n, 2 * plain},
+		{"HTTP", h.router.HTTPAddr(), "GET /v1/kv/gone HTTP/1.1\r\nHost: x\r\n\r\n", "miruvor_router_http_connections", n, 4 * plain},
+		{"gRPC", h.router.Addr(), preface, "miruvor_router_grpc_connections", n / 5, 9 * plain},
 	} {
 		t.Run(door.name, func(t *testing.T) {
 			h.served(t)
@@ -120,9 +140,9 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 			waittest.Until(t, "all are there", func() bool { return h.metric(t, door.gauge) >= float64(door.connections) })
 			h.served(t)
 			each := (memory() - before) / int64(door.connections)
-			t.Logf("%d connections take %.1f KiB each", door.connections, float64(each)/1024)
+			t.Logf("%d connections take %.1f KiB each, of %d allowed", door.connections, float64(each)/1024, door.each>>10)
 			if each > door.each {
-				t.Errorf("an idle connection takes %d bytes", each)
+				t.Errorf("an idle connection takes %d bytes, a plain one %d", each, plain)
 			}
 		})
 	}
@@ -193,6 +213,8 @@ func (h *house) deafen(t *testing.T) (*grpc.ClientConn, *atomic.Bool) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		return &deaf{Conn: c, deaf: is, closed: make(chan struct{})}, err
 	}))
+	// It would not hear the reply to a keepalive ping, and hang up in a slow run.
+	options = append(options, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour}))
 	conn, err := grpc.NewClient("passthrough:///"+h.router.Addr(), options...)
 	if err != nil {
 		t.Fatal(err)
@@ -260,16 +282,19 @@ func TestAnswersThatNobodyTakesAreBounded(t *testing.T) {
 			h.served(t)
 			cancel()
 			conn.Close()
-			// What a broken connection had queued is found by the collector. A living
-			// one can hide an answer from it until it reads again: gRPC reuses what it
-			// still points to. Here live those of the client and of three stores.
-			waittest.Until(t, "there is room again", func() bool {
+			// The collector finds what a broken connection had queued, except for a message
+			// that gRPC's reused buffers still point to. Requests that were under way
+			// can take the room once more, so the read is part of the condition.
+			waittest.UntilNil(t, "there is room again", func() error {
 				runtime.GC()
-				return h.metric(t, "miruvor_router_untaken_bytes") <= 4*value
+				if err := large(); err != nil {
+					return err
+				}
+				if now := h.metric(t, "miruvor_router_untaken_bytes"); now > 4*value {
+					return fmt.Errorf("%.0f bytes are held", now)
+				}
+				return nil
 			})
-			if err := large(); err != nil {
-				t.Error(err)
-			}
 		})
 	}
 }

@@ -216,37 +216,41 @@ func TestStreamHoldsBackLargeRequests(t *testing.T) {
 	client.Wait()
 }
 
-// A client that does not read its answers keeps its places.
+// The router stays only so many requests ahead of what a client has read.
 func TestStreamHoldsBackAClientThatDoesNotRead(t *testing.T) {
-	h := open(t, 4, router.Config{MaxInflightPerStream: 8})
-	h.put(t, "key1", string(make([]byte, 1<<20)))
-	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		return nil, false
+	// gRPC buffers two messages of at most 4 MiB. All answers together are below the
+	// bound on bytes, so only the bound on requests can hold them back.
+	const limit, buffered, requests = 8, 8, 30
+	h := open(t, 1, router.Config{MaxInflightPerStream: limit})
+	value := make([]byte, 1<<20)
+	var keys sync.Map // a retry counts once
+	var reached atomic.Int32
+	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		key := string(r.GetGet().GetKey())
+		if key == "barrier" {
+			return nil, false
+		}
+		if _, again := keys.LoadOrStore(key, true); !again {
+			reached.Add(1)
+		}
+		return &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}}, true
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	s, err := h.kv.Stream(ctx)
-	if err != nil {
+	s := h.stream(t)
+	if err := s.Send(gets(1, requests)); err != nil {
 		t.Fatal(err)
 	}
-	var client sync.WaitGroup
-	var sent atomic.Int32
-	client.Go(func() {
-		m := gets(1, 1)
-		for id := uint64(1); ; id++ {
-			m.Requests[0].Id = id
-			if s.Send(m) != nil {
-				return
-			}
-			sent.Add(1)
+	for read := 0; read < requests; {
+		waittest.Until(t, "the free places are used", func() bool { return int(reached.Load()) >= min(requests, read+limit) })
+		h.get(t, "barrier") // reaches the store after the requests that have been started
+		if n := int(reached.Load()); n > read+limit+buffered {
+			t.Fatalf("%d requests reached the store, and the client has read %d answers", n, read)
 		}
-	})
-	waittest.Until(t, "the client is held back", func() bool {
-		before := sent.Load()
-		time.Sleep(100 * time.Millisecond) // long enough to show that nothing more is sent
-		return before > 8 && sent.Load() == before
-	})
-	cancel()
-	client.Wait()
+		m, err := s.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		read += len(m.Responses)
+	}
 }
 
 // A stopping router answers what is under way, says farewell, refuses what

@@ -22,11 +22,7 @@ type budget struct {
 // nothing, if there is not so much left.
 func (b *budget) grow(from, to int) bool {
 	more := counted(to) - counted(from)
-	if more <= 0 || b.held.Add(more) <= b.max {
-		return true
-	}
-	b.held.Add(-more)
-	return false
+	return more <= 0 || b.take(int(more), false)
 }
 
 // shrink gives all of something back.
@@ -39,10 +35,11 @@ func (b *budget) shrink(from int) {
 // take counts all of an answer. It is false, and changes nothing, if there is not so
 // much left, unless it must be kept.
 func (b *budget) take(n int, must bool) bool {
-	if b.held.Add(int64(n)) <= b.max || must {
-		return true
+	for now := b.held.Load(); must || now+int64(n) <= b.max; now = b.held.Load() {
+		if b.held.CompareAndSwap(now, now+int64(n)) {
+			return true
+		}
 	}
-	b.give(n)
 	return false
 }
 
