@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
@@ -195,6 +196,9 @@ func TestNotReady(t *testing.T) {
 	}
 	if _, err := pdpb.NewDiscoveryClient(h.conn).Discover(ctx, &pdpb.DiscoverRequest{}); err == nil {
 		t.Error("Discover answers without knowing anything")
+	}
+	if got := redistest.Dial(t, h.router.RedisAddr()).Do("ping"); !strings.HasPrefix(got, "-LOADING ") {
+		t.Errorf("PING: %q", got)
 	}
 	if status, body := page(t, h, "/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "connection refused") {
 		t.Errorf("/readyz: %d %s", status, body)

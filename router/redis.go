@@ -101,6 +101,9 @@ func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest)
 	return s.deleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
 }
 
+// Ready reports whether the router has routes.
+func (s redisStore) Ready() bool { return s.control.cache.Table() != nil }
+
 // Status tells the state of the routes.
 func (s redisStore) Status() resp.Status {
 	st := resp.Status{Inflight: s.control.admission.requests.Load(), RoutesAge: -time.Millisecond}

@@ -126,21 +126,10 @@ func TestAClientThatDoesNotReadIsLeft(t *testing.T) {
 // The answer to a command of many keys leaves as it is written, and is never here
 // as a whole beside the values.
 func TestALargeAnswerIsNotGathered(t *testing.T) {
-	_, addr := serve(t, newModel(), nil)
-	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
-	nc, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	_, _ = io.WriteString(nc, redistest.Encode(append([]string{"mget"}, slices.Repeat([]string{"a"}, 50)...)...))
-	if _, err := io.ReadFull(nc, make([]byte, 1)); err != nil { // it has begun, and waits for its reader
-		t.Fatal(err)
-	}
-	runtime.GC()
-	var m runtime.MemStats
-	if runtime.ReadMemStats(&m); m.HeapAlloc > 50<<20 {
-		t.Errorf("%d MiB are in use, for a value of 4", m.HeapAlloc>>20)
+	const value, keys = 1 << 20, 20
+	c := play(t, generous{newModel(), make([]byte, value)}, strings.NewReader(script("mget"+strings.Repeat(" a", keys))))
+	if c.heard.Len() < keys*value || c.largest > 3*value {
+		t.Errorf("an answer of %d bytes was written from a buffer of %d", c.heard.Len(), c.largest)
 	}
 }
 
@@ -268,6 +257,9 @@ func TestWhatIsNotTheProtocol(t *testing.T) {
 		if got != want || (gotErr == nil) != (wantErr == nil) {
 			t.Errorf("%.60q: redis says %q (%v), this one %q (%v)", input, want, wantErr, got, gotErr)
 		}
+		if len(input) < 100 && replies(t, input) != want { // long lines: TestTheLineLimitDoesNotDependOnCuts
+			t.Errorf("%q: the reply to the input in parts is not %q", input, want)
+		}
 		if !strings.HasPrefix(want, "-ERR Protocol") {
 			continue
 		}
@@ -344,22 +336,24 @@ func TestAnIdleClientHoldsNothing(t *testing.T) {
 	for i := range 50_000 {
 		keys = append(keys, strconv.Itoa(i))
 	}
-	set, mget := redistest.Encode("set", "a", strings.Repeat("v", 4<<20)), redistest.Encode(append([]string{"mget"}, keys...)...)
+	mget := redistest.Encode(append([]string{"mget"}, keys...)...)
+	set := redistest.Encode("set", "a", strings.Repeat("v", len(mget)))
 	for what, command := range map[string]string{"a large value": set, "many keys": mget} {
 		var idle []*redistest.Conn
-		before := inUse()
 		for range clients {
 			c := redistest.Dial(t, addr)
-			c.Send(command)
-			c.Answer()
+			c.Do("ping")
 			idle = append(idle, c)
 		}
-		if each := (inUse() - before) / clients; each > 256<<10 {
-			t.Errorf("after %s a client takes %d KiB", what, each>>10)
-		}
+		before := inUse() // includes what a connection costs by itself
 		for _, c := range idle {
-			c.Close()
+			c.Send(command)
+			c.Answer()
 		}
+		// The server cleans up after it has sent the answer.
+		waittest.Until(t, "a client holds less than half of its command with "+what, func() bool {
+			return (inUse()-before)/clients < int64(len(command)/2)
+		})
 	}
 }
 

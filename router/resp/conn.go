@@ -38,8 +38,8 @@ type conn struct {
 	writer  writer
 	batch   *batch
 	planner planner
-	quit    bool  // end behind the answers
-	aborted bool  // a transaction was refused, and its EXEC is to come
+	quit    bool // end behind the answers
+	tx      txState
 	err     error // of writing
 	late    late
 	stall   *time.Timer   // begins to read early
@@ -146,10 +146,7 @@ func (c *conn) drain() error {
 // take plans a command and puts it into the batch.
 func (c *conn) take(q request) {
 	if q.refusal != "" {
-		c.add(nil, fails(q.refusal), 0)
-		return
-	}
-	if c.aborted && c.skip(q) {
+		c.reject(q, q.refusal)
 		return
 	}
 	cmd, trouble := c.server.table.find(q.args)
@@ -161,15 +158,16 @@ func (c *conn) take(q request) {
 		c.quit = true
 		return
 	default:
-		c.add(nil, fails(trouble), q.bytes)
-		// Who waits for the answer will not go on. Who has sent more already will end
-		// it with an EXEC.
-		c.aborted = bytes.EqualFold(q.args[0], []byte("multi")) && c.reader.start < c.reader.end
+		c.reject(q, trouble)
 		return
 	}
 	c.note(cmd)
 	c.planner.name, c.planner.refusal = cmd.name, ""
 	switch {
+	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
+		c.reject(q, errLoading)
+	case c.tx != txNone && !cmd.immediate:
+		c.add(nil, queued, q.bytes)
 	case cmd.plan != nil:
 		c.plan(cmd, q)
 	case cmd.local != nil:
@@ -181,23 +179,6 @@ func (c *conn) take(q request) {
 		c.reader.budget.shrink(q.bytes)
 		c.writer.spill()
 	}
-}
-
-// skip refuses what belongs to a transaction that was refused. Libraries send all of
-// it at once: each command would be carried out by itself, and the client hear that
-// there was no transaction.
-func (c *conn) skip(q request) bool {
-	switch lower(q.args[0]) {
-	case "exec", "discard":
-		c.aborted = false
-		c.add(nil, fails(errAborted), q.bytes)
-	case "quit", "reset":
-		c.aborted = false
-		return false
-	default:
-		c.add(nil, fails(errNoMulti), q.bytes)
-	}
-	return true
 }
 
 // isHTTP reports whether a command is the beginning of an HTTP request, or the one

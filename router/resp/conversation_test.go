@@ -3,6 +3,7 @@ package resp_test
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -18,18 +19,23 @@ import (
 type scripted struct {
 	net.Conn
 
-	says   *bytes.Reader
-	heard  bytes.Buffer
-	closed chan struct{}
+	says    io.Reader
+	heard   bytes.Buffer
+	largest int // capacity of a buffer that was written
+	closed  chan struct{}
 }
 
 func (c *scripted) Read(b []byte) (int, error)         { return c.says.Read(b) }
-func (c *scripted) Write(b []byte) (int, error)        { return c.heard.Write(b) }
 func (c *scripted) SetReadDeadline(t time.Time) error  { return nil }
 func (c *scripted) SetWriteDeadline(t time.Time) error { return nil }
 func (c *scripted) RemoteAddr() net.Addr               { return &net.TCPAddr{} }
 func (c *scripted) LocalAddr() net.Addr                { return &net.TCPAddr{} }
 func (c *scripted) Close() error                       { close(c.closed); return nil }
+
+func (c *scripted) Write(b []byte) (int, error) {
+	c.largest = max(c.largest, cap(b))
+	return c.heard.Write(b)
+}
 
 // once listens for one connection.
 type once struct{ conns chan net.Conn }
@@ -43,6 +49,30 @@ func (l once) Accept() (net.Conn, error) {
 func (l once) Close() error   { return nil }
 func (l once) Addr() net.Addr { return &net.TCPAddr{} }
 
+// converse returns all that a new server answers to one client. Each read of the
+// server is one read of input, so the test decides where the stream is cut.
+func converse(t *testing.T, store resp.Store, input io.Reader) string {
+	t.Helper()
+	return play(t, store, input).heard.String()
+}
+
+func play(t *testing.T, store resp.Store, input io.Reader) *scripted {
+	t.Helper()
+	s, err := resp.New(resp.Config{Store: store, AllowFlush: true, Version: "test"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &scripted{says: input, closed: make(chan struct{})}
+	l := once{make(chan net.Conn, 1)}
+	l.conns <- c
+	close(l.conns)
+	if err := s.Serve(context.Background(), l); err != nil {
+		t.Fatal(err)
+	}
+	<-c.closed
+	return c
+}
+
 // FuzzConversation sends anything to a whole server: no request leaves that
 // breaks a limit, and what comes back is the protocol to its last byte.
 func FuzzConversation(f *testing.F) {
@@ -50,25 +80,14 @@ func FuzzConversation(f *testing.F) {
 		"SET a 1 EX 5 NX GET", "INCRBYFLOAT a 1e5000", "SETRANGE a 4194304 v", "MSET a 1 b 2 a 3", "MSETNX {t}a 1 {t}b 2",
 		"SCAN 0 MATCH [a-\\]* COUNT 9223372036854775807 TYPE string", "HELLO 3 AUTH default x SETNAME \x00", "GETEX a PXAT -1",
 		"EXPIRE a 9223372036854775807 GT", "COMMAND DOCS get nosuch", "CLIENT LIST ID 1 2 x", "CONFIG GET * max*", "GETRANGE a -9223372036854775808 9223372036854775807",
-		"INFO everything", "FLUSHALL ASYNC", "KEYS *", "RANDOMKEY", "OBJECT HELP", "COMMAND INFO get", "RESET", "SELECT 99999999999", "MGET",
+		"INFO everything", "FLUSHALL ASYNC", "KEYS *", "RANDOMKEY", "OBJECT HELP", "COMMAND INFO get", "RESET", "SELECT 99999999999", "MGET", "MULTI",
 	} {
 		f.Add([]byte(pipeline("set a 41", commands, "get a")))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		m := newModel()
-		s, err := resp.New(resp.Config{Store: m, AllowFlush: true, Version: "fuzz"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := &scripted{says: bytes.NewReader(stream), closed: make(chan struct{})}
-		l := once{make(chan net.Conn, 1)}
-		l.conns <- c
-		close(l.conns)
-		if err := s.Serve(context.Background(), l); err != nil {
-			t.Fatal(err)
-		}
-		<-c.closed
-		if err := redistest.WellFormed(&c.heard); err != nil {
+		heard := converse(t, m, bytes.NewReader(stream))
+		if err := redistest.WellFormed(strings.NewReader(heard)); err != nil {
 			t.Fatalf("%q is answered with what is no answer: %v", stream, err)
 		}
 		for _, r := range m.started {

@@ -18,14 +18,14 @@ const (
 	errNaN          = "ERR increment would produce NaN or Infinity"
 	errDBIndex      = "ERR DB index is out of range"
 	errMaxClients   = "ERR max number of clients reached"
-	errAborted      = "EXECABORT Transaction discarded because of previous errors."
+	errNoCluster    = "ERR This instance has cluster support disabled"
 )
 
 // The texts of bounds that Redis does not have.
 const (
 	tooMuchHeld    = "this router holds as many bytes of commands and answers as it may: send or ask for less at once"
 	errTooMuchHeld = "TRYAGAIN " + tooMuchHeld
-	errNoMulti     = "ERR nothing was done: this belongs to a transaction, and there are none here"
+	errLoading     = "LOADING this router has no routes yet: is a placement driver running?"
 	errEmptyKey    = "ERR the key is empty: a key has 1 to 4096 bytes"
 	errKeyTooLong  = "ERR the key has more than 4096 bytes, the maximum"
 	errValueTooBig = "ERR the value has more than 4194304 bytes, the maximum"

@@ -65,6 +65,7 @@ var sections = []section{
 	{"Server", (*Server).infoServer},
 	{"Clients", (*Server).infoClients},
 	{"Memory", (*Server).infoMemory},
+	{"Persistence", (*Server).infoPersistence},
 	{"Stats", (*Server).infoStats},
 	{"Replication", (*Server).infoReplication},
 	{"CPU", (*Server).infoCPU},
@@ -119,6 +120,15 @@ func (s *Server) infoMemory() []string {
 		"used_memory", itoa(used), "used_memory_rss", itoa(total), "maxmemory", "0", "maxmemory_policy", "noeviction",
 		"held_bytes", itoa(s.budget.held.Load()), "max_held_bytes", itoa(s.budget.max),
 	}
+}
+
+// infoPersistence is what clients poll until a server is ready. They wait for
+// loading_eta_seconds before they ask again.
+func (s *Server) infoPersistence() []string {
+	if s.config.Store.Ready() {
+		return []string{"loading", "0"}
+	}
+	return []string{"loading", "1", "loading_eta_seconds", "1"}
 }
 
 func (s *Server) infoStats() []string {

@@ -98,19 +98,18 @@ func (w *writer) words(words []string) {
 // aclCategories lists them in Redis's order.
 func (c *command) aclCategories() []string {
 	has := strings.Fields(c.categories)
-	flags := strings.Fields(c.flags)
 	for flag, category := range map[string]string{"readonly": "read", "write": "write"} {
-		if slices.Contains(flags, flag) {
+		if c.hasFlag(flag) {
 			has = append(has, category)
 		}
 	}
-	if slices.Contains(flags, "fast") {
+	if c.hasFlag("fast") {
 		has = append(has, "fast")
 	} else {
 		has = append(has, "slow")
 	}
 	var sorted []string
-	for _, category := range []string{"keyspace", "read", "write", "string", "admin", "fast", "slow", "dangerous", "connection"} {
+	for _, category := range []string{"keyspace", "read", "write", "string", "admin", "fast", "slow", "dangerous", "connection", "transaction"} {
 		if slices.Contains(has, category) {
 			sorted = append(sorted, "@"+category)
 		}
@@ -127,7 +126,7 @@ func (w *writer) keySpecs(c *command) {
 	w.array(1)
 	w.dict(3)
 	w.text("flags")
-	if strings.Contains(c.flags, "write") {
+	if c.hasFlag("write") {
 		w.words([]string{"RW", "access", "update"})
 	} else {
 		w.words([]string{"RO", "access"})
@@ -219,15 +218,12 @@ func runCommandList(c *conn, w *writer, args [][]byte) {
 	for _, name := range c.server.table.names {
 		cmd := c.server.table.byName[name]
 		for _, each := range append([]command{*cmd}, cmd.subs...) {
-			if keep(&each) && (len(args) > 2 || each.name == name) {
+			if keep(&each) {
 				names = append(names, each.name)
 			}
 		}
 	}
-	w.set(len(names))
-	for _, name := range names {
-		w.text(name)
-	}
+	w.texts(names)
 }
 
 func runCommandGetKeys(c *conn, w *writer, args [][]byte) {

@@ -81,6 +81,8 @@ func (m *model) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
 	return nil
 }
 
+func (m *model) Ready() bool { return true }
+
 func (m *model) Status() resp.Status {
 	return resp.Status{Shards: 16, ShardsWithLeader: 16, Copies: 3, RoutesVersion: 1, RoutesAge: time.Second}
 }

@@ -161,7 +161,7 @@ func (r *reader) begin() (bool, error) {
 }
 
 func (r *reader) inline() (bool, error) {
-	i := bytes.IndexByte(r.buf[r.start:r.end], '\n')
+	i := r.lineEnd('\n')
 	if i < 0 {
 		if r.end-r.start > maxLineBytes {
 			return false, breach("too big inline request")
@@ -294,7 +294,7 @@ func (r *reader) keep(b []byte) {
 // byte behind is taken for the LF.
 func (r *reader) line(tooLong breach) ([]byte, bool, error) {
 	rest := r.buf[r.start:r.end]
-	i := bytes.IndexByte(rest, '\r')
+	i := r.lineEnd('\r')
 	if i < 0 {
 		if len(rest) > maxLineBytes {
 			return nil, false, tooLong
@@ -306,6 +306,12 @@ func (r *reader) line(tooLong breach) ([]byte, bool, error) {
 	}
 	r.start += i + 2
 	return rest[:i], true, nil
+}
+
+// lineEnd returns the offset of the byte that ends the next line, or -1. It looks
+// no further than the limit, so a long line is refused however it arrives.
+func (r *reader) lineEnd(end byte) int {
+	return bytes.IndexByte(r.buf[r.start:min(r.end, r.start+maxLineBytes+1)], end)
 }
 
 // parseLength reads a length as Redis does: a decimal integer without a plus

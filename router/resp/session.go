@@ -33,11 +33,11 @@ func sessionCommands() []command {
 		},
 		{
 			name: "quit", arity: -1, flags: handshake, categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Close the connection", local: runQuit, ends: true,
+			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Close the connection", local: runQuit, ends: true, immediate: true,
 		},
 		{
 			name: "reset", arity: 1, flags: handshake, categories: "connection",
-			group: "connection", since: "6.2.0", complexity: "O(1)", summary: "Make the connection as it was when it began", local: runReset,
+			group: "connection", since: "6.2.0", complexity: "O(1)", summary: "Make the connection as it was when it began", alone: runReset, immediate: true,
 		},
 		clientCommand(),
 	}
@@ -108,7 +108,7 @@ func runEcho(_ *conn, w *writer, args [][]byte) { w.bulk(args[1]) }
 func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
 
 func runReset(c *conn, w *writer, _ [][]byte) {
-	w.proto = 2
+	w.proto, c.tx = 2, txNone
 	c.learn(func(a *about) { a.proto, a.name = 2, "" })
 	w.simple("RESET")
 }

@@ -173,6 +173,9 @@ func TestAPageCannotWriteHere(t *testing.T) {
 		"GET / HTTP/1.1\r\nHost: localhost:7401\r\n\r\n" + body,
 		"PUT / HTTP/1.1\r\nhost: localhost:7401\r\n\r\n" + body,
 	} {
+		if got := replies(t, request); strings.Contains(got, "+OK") {
+			t.Errorf("%q is answered %q", request, got)
+		}
 		m := newModel()
 		_, addr := serve(t, m, nil)
 		page := redistest.Dial(t, addr)
@@ -183,29 +186,5 @@ func TestAPageCannotWriteHere(t *testing.T) {
 		if got := redistest.Dial(t, addr).Do("get", "a"); got != "$-1\r\n" {
 			t.Errorf("%q has written: %q", request, got)
 		}
-	}
-}
-
-// Libraries send a transaction as a whole. It must not be carried out in parts while
-// its client hears that there are no transactions.
-func TestATransactionIsRefusedAsAWhole(t *testing.T) {
-	_, addr := serve(t, newModel(), nil)
-	c := redistest.Dial(t, addr)
-	const none = "-ERR nothing was done: this belongs to a transaction, and there are none here\r\n"
-	c.Send(pipeline("set a 1", "multi", "incr a", "set b 2", "exec", "get a"))
-	for _, want := range []string{
-		"+OK\r\n", "-ERR unknown command 'multi', with args beginning with: \r\n", none, none,
-		"-EXECABORT Transaction discarded because of previous errors.\r\n", "$1\r\n1\r\n",
-	} {
-		if got := c.Answer(); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	// Who asks first whether there are any goes on without.
-	if got := c.Do("multi"); !strings.HasPrefix(got, "-ERR unknown command") {
-		t.Error(got)
-	}
-	if got := c.Do("incr", "a"); got != ":2\r\n" {
-		t.Error(got)
 	}
 }

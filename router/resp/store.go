@@ -16,6 +16,8 @@ type Store interface {
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
+	// Ready reports whether the router has routes. It is called for every command.
+	Ready() bool
 	// Status is what INFO and WAIT tell.
 	Status() Status
 }

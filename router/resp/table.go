@@ -28,6 +28,8 @@ type command struct {
 	alone func(c *conn, w *writer, args [][]byte)
 	solo  bool // a plan that shares its batch with no other command
 	ends  bool // the connection ends behind the answer
+
+	immediate bool // runs between MULTI and EXEC too
 }
 
 // keySpec says which arguments are keys.
@@ -50,7 +52,7 @@ func newTable() table {
 	t := table{byName: map[string]*command{}}
 	for _, group := range [][]command{
 		stringCommands(), numberCommands(), expiryCommands(), keyCommands(),
-		walkCommands(), sessionCommands(), serverCommands(),
+		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 	} {
 		for i := range group {
 			t.byName[group[i].name] = &group[i]
@@ -84,6 +86,8 @@ func (t table) find(args [][]byte) (cmd *command, trouble string) {
 func (c *command) accepts(args int) bool {
 	return c.arity > 0 && args == c.arity || c.arity < 0 && args >= -c.arity
 }
+
+func (c *command) hasFlag(flag string) bool { return slices.Contains(strings.Fields(c.flags), flag) }
 
 // lookup finds a command whatever the case of its name, without allocating.
 func (t table) lookup(name []byte) *command {

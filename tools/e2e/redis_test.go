@@ -80,6 +80,14 @@ try:
     raise SystemExit("incremented a word")
 except redis.ResponseError as e:
     assert str(e) == "value is not an integer or out of range", e
+for _ in range(20):
+    try:
+        r.pipeline().mset({"tx:%d" % i: i for i in range(1000)}).incr("tx:n").execute()
+        raise SystemExit("a transaction was accepted")
+    except redis.exceptions.ExecAbortError as e:
+        assert "does not support transactions" in str(e), e
+assert r.keys("tx:*") == [], "safety violation: a refused transaction wrote keys"
+assert r.info()["loading"] == 0
 print("fine")
 `
 
