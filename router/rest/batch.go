@@ -4,23 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"unicode/utf8"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
-
-// batchRequest is the body of a batch: reads and writes in any order. The
-// writes are carried out first, in their order as far as they share a shard,
-// and then the reads.
-type batchRequest struct {
-	// Atomic: all or nothing; all keys lie in one shard, and none is only read.
-	Atomic     bool        `json:"atomic"`
-	Operations []operation `json:"operations"`
-}
 
 // batchAnswer has one answer per operation, in their order.
 type batchAnswer struct {
@@ -33,24 +22,31 @@ type batchAnswer struct {
 
 // found is the answer to a get of a batch.
 type found struct {
-	Found       bool   `json:"found"`
-	Value       *text  `json:"value,omitempty"`
-	ValueBase64 []byte `json:"value_base64,omitempty"`
-	Version     number `json:"version,omitempty"`
-	Expires     moment `json:"expires,omitempty"`
+	Found       bool    `json:"found"`
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 []byte  `json:"value_base64,omitempty"`
+	Version     number  `json:"version,omitempty"`
+	Expires     moment  `json:"expires,omitempty"`
 }
 
 // maxOperations bounds a batch.
 const maxOperations = 1024
 
 func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
-	body, release, d := h.body(w, r, h.config.MaxBatchBytes, "batch")
-	if d != nil {
+	if d := noCondition(r.Header, "give each operation its own, such as if_version"); d != nil {
 		refuse(w, d)
 		return
 	}
+	body, release, ok := h.content(w, r, h.config.MaxBatchBytes, "batch")
+	if !ok {
+		return
+	}
 	defer release()
-	b, d := parseBatch(body)
+	if d := checkCharset(r.Header, body); d != nil {
+		refuseAs(w, http.StatusUnsupportedMediaType, d)
+		return
+	}
+	b, d := parseBatch(body, h.config.MaxValueBytes)
 	if d != nil {
 		refuse(w, d)
 		return
@@ -81,9 +77,10 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 	reply(w, status, answer)
 }
 
-// batch is what a body asks for. Each place is that of an operation.
+// batch is what a body asks for: reads and writes in any order. writesAt and
+// readsAt hold their positions among the operations.
 type batch struct {
-	atomic   bool
+	atomic   bool // all or nothing; the keys lie in one shard, and there are no reads
 	size     int
 	writes   []*kvpb.Write
 	writesAt []int
@@ -91,75 +88,71 @@ type batch struct {
 	readsAt  []int
 }
 
-// parseBatch reads a body to its last byte.
-func parseBatch(body []byte) (*batch, *kvpb.ErrorDetail) {
+// parseBatch refuses the whole body if any part of it is invalid.
+func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 	if !utf8.Valid(body) {
 		return nil, invalid("the batch is not JSON in UTF-8: give keys and values that are no text in base64")
 	}
-	// Before they are parsed: an operation of three bytes takes fifty times as many.
-	if n := countOperations(body); n > maxOperations {
-		return nil, kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the batch has %d operations, at most %d are allowed", n, maxOperations)
+	if !json.Valid(body) {
+		return nil, invalid("the batch does not parse: %v", json.Unmarshal(body, &struct{}{}))
 	}
-	var asked batchRequest
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&asked); err != nil {
-		return nil, invalid("the batch does not parse: %v", err)
+	b := &batch{}
+	var operations jsonValue
+	err := jsonValue(bytes.TrimSpace(body)).fields(func(name string, v jsonValue) (err error) {
+		switch name {
+		case "atomic":
+			b.atomic, err = v.bool()
+		case "operations":
+			if operations = v; v[0] != '[' {
+				err = v.want("an array")
+			}
+		default:
+			err = errUnknownField
+		}
+		return err
+	})
+	if err != nil {
+		return nil, invalid("the batch: %v", err)
 	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return nil, invalid("something stands behind the batch's JSON")
+	if operations == nil {
+		return nil, invalid(`the batch: "operations" is missing: give an array`)
 	}
-	b := &batch{atomic: asked.Atomic, size: len(asked.Operations)}
-	for i := range asked.Operations {
-		if d := b.add(i, &asked.Operations[i]); d != nil {
+	for range operations.children() {
+		b.size++
+	}
+	if b.size > maxOperations {
+		return nil, tooLarge("the batch has %d operations, at most %d are allowed", b.size, maxOperations)
+	}
+	for _, v := range operations.children() {
+		i := len(b.reads) + len(b.writes)
+		if d := b.add(i, v, maxValueBytes); d != nil {
 			d.Message = fmt.Sprintf("operation %d: %s", i, d.Message)
 			return nil, d
 		}
 	}
-	if b.atomic && len(b.reads) > 0 {
-		return nil, invalid("operation %d: an atomic batch only writes", b.readsAt[0])
-	}
 	return b, nil
 }
 
-// countOperations counts the elements of the lists in a JSON object, of which a batch
-// has one. It takes the body for JSON: what is none will not parse.
-func countOperations(body []byte) int {
-	const inList = 2 // an object, and a list in it
-	commas, depth, quoted := 0, 0, false
-	for i := 0; i < len(body); i++ {
-		switch c := body[i]; {
-		case quoted && c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			depth--
-		case c == ',' && depth == inList:
-			commas++
-		}
+func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
+	var o operation
+	if err := v.fields(o.set); err != nil {
+		return invalid("%v", err)
 	}
-	return commas + 1
-}
-
-func (b *batch) add(i int, o *operation) *kvpb.ErrorDetail {
-	key, d := join("key", o.Key, o.KeyBase64)
-	if d == nil {
-		d = o.misfit()
+	if err := o.validate(); err != nil {
+		return invalid("%v", err)
 	}
-	if d != nil {
+	if d := o.checkSizes(maxValueBytes); d != nil {
 		return d
 	}
-	if o.Op == "get" {
-		b.reads, b.readsAt = append(b.reads, key), append(b.readsAt, i)
-		return nil
+	switch {
+	case o.op != "get":
+		b.writes, b.writesAt = append(b.writes, o.write()), append(b.writesAt, i)
+	case b.atomic:
+		return invalid("an atomic batch only writes")
+	default:
+		b.reads, b.readsAt = append(b.reads, o.key), append(b.readsAt, i)
 	}
-	write, d := o.write(key)
-	b.writes, b.writesAt = append(b.writes, write), append(b.writesAt, i)
-	return d
+	return nil
 }
 
 // carryOut writes and then reads. It fails as a whole only where nothing was

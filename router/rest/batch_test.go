@@ -113,6 +113,7 @@ func TestBatchesThatAreRefused(t *testing.T) {
 		"delta of a put":        `{"operations":[{"op":"put","key":"a","value":"","delta":5}]}`,
 		"no UTF-8":              "{\"operations\":[{\"op\":\"put\",\"key\":\"\xff\",\"value\":\"\"}]}",
 		"half a surrogate":      `{"operations":[{"op":"put","key":"\ud800","value":""}]}`,
+		"a hidden half":         `{"operations":[{"op":"put","key":"\\ufffd\ud800","value":""}]}`,
 		"too many":              `{"operations":[` + strings.Repeat(`{"op":"get","key":"a"},`, 1024) + `{"op":"get","key":"a"}]}`,
 		"too large":             `{"operations":[{"op":"put","key":"a","value":"` + strings.Repeat("x", 100<<10) + `"}]}`,
 	} {
@@ -135,7 +136,7 @@ func TestABatchOfTooManyTakesNoMemory(t *testing.T) {
 	body := []byte(`{"operations":[` + strings.Repeat(`{},`, 1<<20) + `{}]}`)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, d := parseBatch(body)
+	_, d := parseBatch(body, 4<<20)
 	runtime.ReadMemStats(&after)
 	if d.GetReason() != kvpb.Reason_REASON_TOO_LARGE {
 		t.Error(d)
@@ -143,23 +144,23 @@ func TestABatchOfTooManyTakesNoMemory(t *testing.T) {
 	if taken := after.TotalAlloc - before.TotalAlloc; taken > 1<<20 {
 		t.Errorf("a body of %d MiB took %d", len(body)>>20, taken>>20)
 	}
-	for text, want := range map[string]int{
-		`{"operations":[{"op":"get","key":"a,[\"\\"},{"op":"put"}]}`: 2, `{"atomic":true,"operations":[{"op":"get","key":"a"}]}`: 1,
-	} {
-		if got := countOperations([]byte(text)); got != want {
-			t.Errorf("%s: %d operations, want %d", text, got, want)
-		}
-	}
+}
+
+// unreadable fails the reads of a batch.
+type unreadable struct{ *store }
+
+func (unreadable) BatchGet(context.Context, *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+	return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "as the test says")
 }
 
 // Reads behind writes must not make the writes' answers disappear.
 func TestReadsOfABatchFailAlone(t *testing.T) {
 	h := open(t, Config{})
-	got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"a","value":"1"},{"op":"get","key":""}]}`)
+	h.server.http.Handler.(*handler).config.KV = unreadable{h.store}
+	got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"a"}]}`)
 	got.want(t, http.StatusOK)
-	if !strings.Contains(got.body, `"applied":true,"version"`) || !strings.Contains(got.body, "INVALID_ARGUMENT") {
+	if !strings.Contains(got.body, `"applied":true,"version"`) || !strings.Contains(got.body, "NOT_READY") {
 		t.Error(got.body)
 	}
-	h.fail = kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "as the test says")
 	h.do("POST", "/v1/batch", `{"operations":[{"op":"get","key":"a"}]}`).want(t, http.StatusServiceUnavailable)
 }

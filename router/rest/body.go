@@ -115,18 +115,40 @@ func (b *arriving) part() error {
 
 func (b *arriving) release() { b.handler.room.Release(counted(cap(b.buf))) }
 
-// linger has an answer arrive though its request was not read to the end. When
-// the connection is to be closed, net/http closes it at once, what the client
-// still sends resets it, and the answer is lost. It waits for the client if a
-// body went beyond its bound: so the rest has none. A client that has not begun
-// to send, because it asked whether it should, is not kept.
+// maxLingerBytes bounds what is discarded of a body: several times the largest
+// that is accepted.
+const maxLingerBytes = 64 << 20
+
+// linger discards the unread rest of a body after the response (RFC 9112, 9.6).
+// Many clients read only after they have sent everything. If the connection were
+// closed earlier, they would see a broken pipe instead of the response.
 func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
-	closes := r.Close || w.Header().Get("Connection") == "close"
-	if r.ProtoMajor != 1 || r.Body == http.NoBody || !closes || r.Header.Get("Expect") != "" {
+	if r.ProtoMajor != 1 || r.Body == http.NoBody {
 		return
 	}
-	if http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.config.BodyPatience)) == nil {
-		_, _ = http.MaxBytesReader(w, r.Body, 0).Read(make([]byte, 1))
+	if r.ContentLength > 0 { // on a chunked body even an empty read can block
+		if _, err := r.Body.Read(nil); err != nil {
+			return // the usual case: it was read to the end
+		}
+	}
+	control := http.NewResponseController(w)
+	switch {
+	case w.Header().Get("Content-Length") != "":
+		// The response is complete. A client that reads while it sends can stop now.
+		if control.Flush() != nil {
+			return
+		}
+	case r.Header.Get("Expect") != "":
+		return // the client is waiting for the response, which ends with the handler
+	}
+	end := time.Now().Add(h.config.ReadTimeout)
+	for range maxLingerBytes / partBytes {
+		if control.SetReadDeadline(time.Now().Add(min(h.config.BodyPatience, time.Until(end)))) != nil {
+			return
+		}
+		if _, err := io.CopyN(io.Discard, r.Body, partBytes); err != nil {
+			return
+		}
 	}
 }
 

@@ -53,6 +53,16 @@ func conditionOf(h http.Header) (*kvpb.Condition, *kvpb.ErrorDetail) {
 	return &kvpb.Condition{Is: &kvpb.Condition_Version{Version: version}}, nil
 }
 
+// noCondition refuses a conditional header on a write that would ignore it.
+func noCondition(h http.Header, remedy string) *kvpb.ErrorDetail {
+	for _, name := range []string{"If-Match", "If-None-Match", "If-Unmodified-Since"} {
+		if len(h[name]) > 0 {
+			return invalid("this route takes no condition in %s: %s", name, remedy)
+		}
+	}
+	return nil
+}
+
 // unquote lets people leave out the quotes, which are hard to type in a shell.
 func unquote(tag string) string {
 	if inner, ok := strings.CutPrefix(tag, `"`); ok {

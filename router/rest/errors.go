@@ -1,7 +1,9 @@
 package rest
 
 import (
+	"bytes"
 	"encoding/json"
+	"io"
 	"net/http"
 	"strconv"
 
@@ -50,7 +52,12 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	if d.RetryAfterMs > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int(d.RetryAfterMs+999)/1000))
 	}
-	reply(w, status, failed{failureOf(d)})
+	var body bytes.Buffer
+	_ = encoder(&body).Encode(failed{failureOf(d)}) // of plain fields
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Length", strconv.Itoa(body.Len())) // lets linger send it early
+	w.WriteHeader(status)
+	_, _ = body.WriteTo(w) // fails only with the connection
 }
 
 // reply answers with JSON. It fails only with the connection, and then there is
@@ -61,7 +68,7 @@ func reply(w http.ResponseWriter, status int, body any) {
 	_ = encoder(w).Encode(body)
 }
 
-func encoder(w http.ResponseWriter) *json.Encoder {
+func encoder(w io.Writer) *json.Encoder {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	return e

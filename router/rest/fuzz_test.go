@@ -1,10 +1,12 @@
 package rest
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -41,4 +43,41 @@ func FuzzRequests(f *testing.F) {
 			t.Errorf("%s %s: %q is no JSON", method, target, w.Body)
 		}
 	})
+}
+
+// FuzzChildren compares how arrays and objects are split with encoding/json.
+func FuzzChildren(f *testing.F) {
+	for _, s := range []string{`[]`, `{ }`, ` [ 1 , [2,{"a":3}], "]\\" ] `, `{"a:,\"" : {"b":[{}]},"":null}`} {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		var want any
+		if json.Unmarshal(text, &want) != nil {
+			t.Skip()
+		}
+		if got := rebuild(t, bytes.TrimSpace(text)); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %v, want %v", text, got, want)
+		}
+	})
+}
+
+func rebuild(t *testing.T, v jsonValue) (scalar any) {
+	switch v[0] {
+	case '[':
+		array := []any{}
+		for _, element := range v.children() {
+			array = append(array, rebuild(t, element))
+		}
+		return array
+	case '{':
+		object := map[string]any{}
+		for name, value := range v.children() {
+			object[rebuild(t, name).(string)] = rebuild(t, value)
+		}
+		return object
+	}
+	if err := json.Unmarshal(v, &scalar); err != nil {
+		t.Fatal(err)
+	}
+	return scalar
 }

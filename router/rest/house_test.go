@@ -96,6 +96,14 @@ func (h *house) do(method, path, body string, header ...string) got {
 		h.t.Fatal(err)
 	}
 	g := got{answer.StatusCode, answer.Header, string(read)}
+	// Only a value may be stored by a cache, which must revalidate it by its ETag.
+	caching := "no-store"
+	if (method == http.MethodGet || method == http.MethodHead) && g.status < http.StatusBadRequest && g.header.Get("ETag") != "" {
+		caching = "no-cache"
+	}
+	if have := g.header.Get("Cache-Control"); have != caching {
+		h.t.Errorf("%s %s: %d with Cache-Control %q, want %q", method, path, g.status, have, caching)
+	}
 	if strings.HasPrefix(path, "/v1/") && method != http.MethodHead && g.header.Get("Content-Type") != lines {
 		h.check(r, g)
 	}
@@ -158,6 +166,12 @@ func (g got) reason() string {
 	var f failed
 	_ = json.Unmarshal([]byte(g.body), &f)
 	return f.Error.Kind + " " + f.Error.Reason
+}
+
+func (g got) message() string {
+	var f failed
+	_ = json.Unmarshal([]byte(g.body), &f)
+	return f.Error.Message
 }
 
 // The document is valid, and lists what is served: no less and no more.

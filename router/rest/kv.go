@@ -74,11 +74,6 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	put := &kvpb.PutRequest{Key: []byte(r.PathValue("key"))}
-	if part := r.Header.Get("Content-Range"); part != "" {
-		// Of a client that goes on with an upload: the part would replace the whole.
-		refuse(w, invalid("a value is written as a whole, and Content-Range says that this is a part of it: %q", part))
-		return
-	}
 	var d *kvpb.ErrorDetail
 	if put.Condition, d = conditionOf(r.Header); d != nil {
 		refuse(w, d)
@@ -86,9 +81,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	}
 	q := queryOf(r)
 	put.ReturnPrevious, put.Expiry = q.flag("return_previous"), q.expiry()
-	body, release, d := h.body(w, r, h.config.MaxValueBytes, "value")
-	if d != nil {
-		refuse(w, d)
+	body, release, ok := h.content(w, r, h.config.MaxValueBytes, "value")
+	if !ok {
 		return
 	}
 	defer release()
@@ -97,6 +91,10 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
+	if d := h.noBody(w, r); d != nil {
+		refuse(w, d)
+		return
+	}
 	del := &kvpb.DeleteRequest{Key: []byte(r.PathValue("key"))}
 	var d *kvpb.ErrorDetail
 	if del.Condition, d = conditionOf(r.Header); d != nil {
@@ -106,6 +104,18 @@ func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
 	del.ReturnPrevious = q.flag("return_previous")
 	h.do(w, r, q, &kvpb.Request{Call: &kvpb.Request_Delete{Delete: del}})
+}
+
+// noBody refuses a delete with a body, which may hold a condition that would be
+// ignored. JSON clients send {} or null for no body.
+func (h *handler) noBody(w http.ResponseWriter, r *http.Request) *kvpb.ErrorDetail {
+	if body, release, d := h.body(w, r, freeBytes, "body"); d == nil {
+		defer release()
+		if oneOf(string(bytes.TrimSpace(body)), "", "{}", "null") {
+			return nil
+		}
+	}
+	return invalid("a delete has no body: give a condition as If-Match")
 }
 
 func (h *handler) increment(w http.ResponseWriter, r *http.Request) {

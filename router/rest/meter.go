@@ -72,6 +72,9 @@ type answer struct {
 // WriteHeader notes the status on its way.
 func (a *answer) WriteHeader(status int) {
 	a.status = status
+	if status >= http.StatusBadRequest {
+		forbidCaching(a) // again: http.ServeContent removes the header from its errors
+	}
 	_ = a.extend() // what cannot be extended is about to fail
 	a.ResponseWriter.WriteHeader(status)
 }

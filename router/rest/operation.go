@@ -1,117 +1,178 @@
 package rest
 
 import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// operation is one of a batch: get, put, delete or increment.
-type operation struct {
-	Op          string `json:"op"`
-	Key         *text  `json:"key"`
-	KeyBase64   []byte `json:"key_base64"`
-	Value       *text  `json:"value"`
-	ValueBase64 []byte `json:"value_base64"`
-	TTL         string `json:"ttl"`
-	KeepTTL     bool   `json:"keep_ttl"`
-	Delta       *int64 `json:"delta"`
-	// At most one condition.
-	IfAbsent      bool    `json:"if_absent"`
-	IfPresent     bool    `json:"if_present"`
-	IfVersion     *number `json:"if_version"`
-	IfValue       *text   `json:"if_value"`
-	IfValueBase64 []byte  `json:"if_value_base64"`
+// maxKeyBytes is the router's limit. A batch checks it up front: the router sees
+// the reads only after the writes, and does not know the number of an operation.
+const maxKeyBytes = 4 << 10
 
-	ReturnPrevious bool `json:"return_previous"`
+// operation is one of a batch: get, put, delete or increment. A field that was
+// not given has its zero value.
+type operation struct {
+	op             string
+	key, value     []byte
+	ttl            time.Duration
+	keepTTL        bool
+	delta          *int64
+	returnPrevious bool
+
+	// At most one condition.
+	ifAbsent, ifPresent bool
+	ifVersion           *uint64
+	ifValue             []byte
 }
 
-// misfit refuses a field that the operation would ignore.
-func (o *operation) misfit() *kvpb.ErrorDetail {
-	guarded := o.IfAbsent || o.IfPresent || o.IfVersion != nil || o.IfValue != nil || o.IfValueBase64 != nil
-	valued := o.Value != nil || o.ValueBase64 != nil
-	get, put, del, inc := o.Op == "get", o.Op == "put", o.Op == "delete", o.Op == "increment"
-	switch {
-	case !get && !put && !del && !inc:
-		return invalid("op is %q: give get, put, delete or increment", o.Op)
-	case valued && !put:
-		return invalid("a %s takes no value", o.Op)
-	case !valued && put:
-		return invalid("a put needs a value, which may be empty")
-	case (o.TTL != "" || o.KeepTTL) && !put:
-		return invalid("a %s takes no ttl", o.Op)
-	case guarded && get:
-		return invalid("a get takes no condition")
-	case o.ReturnPrevious && !put && !del:
-		return invalid("a %s returns no previous value", o.Op)
-	case o.Delta != nil && !inc:
-		return invalid("a %s takes no delta", o.Op)
+// set decodes one field.
+func (o *operation) set(name string, v jsonValue) (err error) {
+	switch name {
+	case "op":
+		if o.op = v.unquoted(); !slices.Contains([]string{"get", "put", "delete", "increment"}, o.op) {
+			err = v.want("get, put, delete or increment")
+		}
+	case "key":
+		err = setOnce(&o.key, v.text, "key_base64")
+	case "key_base64":
+		err = setOnce(&o.key, v.base64, "key")
+	case "value":
+		err = setOnce(&o.value, v.text, "value_base64")
+	case "value_base64":
+		err = setOnce(&o.value, v.base64, "value")
+	case "ttl":
+		o.ttl, err = v.duration()
+	case "keep_ttl":
+		o.keepTTL, err = v.bool()
+	case "delta":
+		o.delta, err = v.int64()
+	case "return_previous":
+		o.returnPrevious, err = v.bool()
+	case "if_absent":
+		o.ifAbsent, err = v.bool()
+	case "if_present":
+		o.ifPresent, err = v.bool()
+	case "if_version":
+		o.ifVersion, err = v.version()
+	case "if_value":
+		err = setOnce(&o.ifValue, v.text, "if_value_base64")
+	case "if_value_base64":
+		err = setOnce(&o.ifValue, v.base64, "if_value")
+	default:
+		err = errUnknownField
+	}
+	return err
+}
+
+// setOnce decodes bytes that can also be given under another name.
+func setOnce(field *[]byte, decode func() ([]byte, error), other string) (err error) {
+	if *field != nil {
+		return fmt.Errorf("and %q are both given: give one", other)
+	}
+	*field, err = decode()
+	return err
+}
+
+// validate refuses fields that are missing, contradict each other, or would be
+// ignored.
+func (o *operation) validate() error {
+	put := o.op == "put"
+	switch conditions := o.conditionNames(); {
+	case o.op == "":
+		return errors.New(`"op" is missing: give get, put, delete or increment`)
+	case len(o.key) == 0:
+		return fmt.Errorf(`"key" is missing or empty: give "key" or "key_base64" with 1 to %d bytes`, maxKeyBytes)
+	case o.value == nil && put:
+		return errors.New(`put needs "value" or "value_base64", which may be empty`)
+	case o.value != nil && !put:
+		return o.takesNo("value")
+	case o.ttl != 0 && !put:
+		return o.takesNo("ttl")
+	case o.keepTTL && !put:
+		return o.takesNo("keep_ttl")
+	case o.ttl != 0 && o.keepTTL:
+		return errors.New(`give "ttl" or "keep_ttl", not both`)
+	case o.returnPrevious && !put && o.op != "delete":
+		return o.takesNo("return_previous")
+	case o.delta != nil && o.op != "increment":
+		return o.takesNo("delta")
+	case len(conditions) > 0 && o.op == "get":
+		return o.takesNo(conditions[0])
+	case len(conditions) > 1:
+		return fmt.Errorf("%q and %q are both given: give one condition", conditions[0], conditions[1])
 	}
 	return nil
 }
 
-// write makes what the router takes of an operation that is no get.
-func (o *operation) write(key []byte) (*kvpb.Write, *kvpb.ErrorDetail) {
-	condition, d := o.condition()
-	if d != nil {
-		return nil, d
-	}
-	switch o.Op {
-	case "put":
-		put := &kvpb.PutRequest{Key: key, Condition: condition, ReturnPrevious: o.ReturnPrevious}
-		if put.Value, d = join("value", o.Value, o.ValueBase64); d != nil {
-			return nil, d
+func (o *operation) takesNo(field string) error { return fmt.Errorf("%s takes no %q", o.op, field) }
+
+func (o *operation) conditionNames() (names []string) {
+	add := func(given bool, name string) {
+		if given {
+			names = append(names, name)
 		}
-		put.Expiry, d = o.expiry()
-		return &kvpb.Write{Is: &kvpb.Write_Put{Put: put}}, d
-	case "delete":
-		del := &kvpb.DeleteRequest{Key: key, Condition: condition, ReturnPrevious: o.ReturnPrevious}
-		return &kvpb.Write{Is: &kvpb.Write_Delete{Delete: del}}, nil
 	}
-	inc := &kvpb.IncrementRequest{Key: key, Delta: 1, Condition: condition}
-	if o.Delta != nil {
-		inc.Delta = *o.Delta
-	}
-	return &kvpb.Write{Is: &kvpb.Write_Increment{Increment: inc}}, nil
+	add(o.ifAbsent, "if_absent")
+	add(o.ifPresent, "if_present")
+	add(o.ifVersion != nil, "if_version")
+	add(o.ifValue != nil, "if_value")
+	return names
 }
 
-func (o *operation) expiry() (*kvpb.Expiry, *kvpb.ErrorDetail) {
+func (o *operation) checkSizes(maxValueBytes int64) *kvpb.ErrorDetail {
+	const format = "%q has %d bytes, at most %d are allowed"
 	switch {
-	case o.TTL != "" && o.KeepTTL:
-		return nil, invalid("give ttl or keep_ttl, not both")
-	case o.KeepTTL:
-		return &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}, nil
-	case o.TTL == "":
-		return nil, nil
+	case len(o.key) > maxKeyBytes:
+		return tooLarge(format, "key", len(o.key), maxKeyBytes)
+	case int64(len(o.value)) > maxValueBytes:
+		return tooLarge(format, "value", len(o.value), maxValueBytes)
+	case int64(len(o.ifValue)) > maxValueBytes:
+		return tooLarge(format, "if_value", len(o.ifValue), maxValueBytes)
 	}
-	ttl, ok := parseDuration(o.TTL)
-	if !ok {
-		return nil, invalid(`ttl is %q: give a time such as "90s", "1h30m", or "90" for seconds`, o.TTL)
-	}
-	return expireIn(ttl), nil
+	return nil
 }
 
-func (o *operation) condition() (*kvpb.Condition, *kvpb.ErrorDetail) {
-	var all []*kvpb.Condition
-	if o.IfAbsent {
-		all = append(all, &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}})
+// write converts a valid operation that is not a get.
+func (o *operation) write() *kvpb.Write {
+	switch o.op {
+	case "put":
+		put := &kvpb.PutRequest{Key: o.key, Value: o.value, Expiry: o.expiry(), Condition: o.condition(), ReturnPrevious: o.returnPrevious}
+		return &kvpb.Write{Is: &kvpb.Write_Put{Put: put}}
+	case "delete":
+		del := &kvpb.DeleteRequest{Key: o.key, Condition: o.condition(), ReturnPrevious: o.returnPrevious}
+		return &kvpb.Write{Is: &kvpb.Write_Delete{Delete: del}}
 	}
-	if o.IfPresent {
-		all = append(all, &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}})
+	inc := &kvpb.IncrementRequest{Key: o.key, Delta: 1, Condition: o.condition()}
+	if o.delta != nil {
+		inc.Delta = *o.delta
 	}
-	if o.IfVersion != nil {
-		all = append(all, &kvpb.Condition{Is: &kvpb.Condition_Version{Version: uint64(*o.IfVersion)}})
+	return &kvpb.Write{Is: &kvpb.Write_Increment{Increment: inc}}
+}
+
+func (o *operation) expiry() *kvpb.Expiry {
+	switch {
+	case o.keepTTL:
+		return &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
+	case o.ttl != 0:
+		return expireIn(o.ttl)
 	}
-	if o.IfValue != nil || o.IfValueBase64 != nil {
-		value, d := join("if_value", o.IfValue, o.IfValueBase64)
-		if d != nil {
-			return nil, d
-		}
-		all = append(all, &kvpb.Condition{Is: &kvpb.Condition_Value{Value: value}})
+	return nil
+}
+
+func (o *operation) condition() *kvpb.Condition {
+	switch {
+	case o.ifAbsent:
+		return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
+	case o.ifPresent:
+		return &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}}
+	case o.ifVersion != nil:
+		return &kvpb.Condition{Is: &kvpb.Condition_Version{Version: *o.ifVersion}}
+	case o.ifValue != nil:
+		return &kvpb.Condition{Is: &kvpb.Condition_Value{Value: o.ifValue}}
 	}
-	switch len(all) {
-	case 0:
-		return nil, nil
-	case 1:
-		return all[0], nil
-	}
-	return nil, invalid("an operation takes one condition, and %d are given", len(all))
+	return nil
 }

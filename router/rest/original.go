@@ -57,6 +57,10 @@ func (h *handler) originalDelete(w http.ResponseWriter, r *http.Request) {
 
 // original carries a request out. Where there is no such key it says so.
 func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb.Request, read func(*kvpb.Response) (found bool, body string)) {
+	if d := noCondition(r.Header, "use /v1/kv/{key}"); d != nil && request.GetGet() == nil {
+		refuse(w, d)
+		return
+	}
 	q := queryOf(r)
 	ctx, cancel := q.within(r, h.config.DefaultTimeout)
 	defer cancel()

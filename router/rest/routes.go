@@ -60,6 +60,7 @@ func (h *handler) routes() []route {
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer h.linger(w, r)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
+	forbidCaching(w)
 	if crowded(r) {
 		w.Header().Set("Connection", "close")
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum: close some, or ask another router", h.config.MaxClients)
@@ -83,6 +84,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	h.mux.ServeHTTP(w, r)
 }
+
+// forbidCaching sets the default for all responses. Without it a cache may keep a
+// 404 or a scan for as long as it sees fit (RFC 9111, 4.2.2).
+func forbidCaching(w http.ResponseWriter) { w.Header().Set("Cache-Control", "no-store") }
 
 // clean is the path that net/http would serve instead.
 func clean(escaped string) string {

@@ -1,11 +1,8 @@
 package rest
 
 import (
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -19,10 +16,10 @@ import (
 // record is a record in JSON. One of Key and KeyBase64 is there; of a record
 // without its value neither of the other two.
 type record struct {
-	Key         *text  `json:"key,omitempty"`
-	KeyBase64   []byte `json:"key_base64,omitempty"`
-	Value       *text  `json:"value,omitempty"`
-	ValueBase64 []byte `json:"value_base64,omitempty"`
+	Key         *string `json:"key,omitempty"`
+	KeyBase64   []byte  `json:"key_base64,omitempty"`
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 []byte  `json:"value_base64,omitempty"`
 	// ValueOmitted: there was no room for the value in the answer.
 	ValueOmitted bool   `json:"value_omitted,omitempty"`
 	Version      number `json:"version"`
@@ -42,41 +39,12 @@ func recordOf(r *kvpb.Record, keysOnly bool) *record {
 }
 
 // split tells text from bytes.
-func split(b []byte) (*text, []byte) {
+func split(b []byte) (*string, []byte) {
 	if !utf8.Valid(b) {
 		return nil, b
 	}
-	t := text(b)
+	t := string(b)
 	return &t, nil
-}
-
-// join takes bytes from whichever of the two names was used.
-func join(name string, t *text, encoded []byte) ([]byte, *kvpb.ErrorDetail) {
-	if t != nil && encoded != nil {
-		return nil, invalid("give %s or %s_base64, not both", name, name)
-	}
-	if t != nil {
-		return []byte(*t), nil
-	}
-	return encoded, nil
-}
-
-// text is a string that came through JSON unharmed.
-type text string
-
-// UnmarshalJSON refuses what encoding/json would quietly replace.
-func (t *text) UnmarshalJSON(raw []byte) error {
-	var s string
-	if err := json.Unmarshal(raw, &s); err != nil {
-		return err
-	}
-	const replaced = string(utf8.RuneError)
-	meant := bytes.Count(raw, []byte(replaced)) + strings.Count(strings.ToLower(string(raw)), `\ufffd`)
-	if strings.Count(s, replaced) > meant {
-		return fmt.Errorf("%s holds half a surrogate pair, which is no character: give the bytes in base64", raw)
-	}
-	*t = text(s)
-	return nil
 }
 
 // number is a 64-bit number, written as text.
@@ -85,16 +53,6 @@ type number uint64
 // MarshalJSON writes it in quotes.
 func (n number) MarshalJSON() ([]byte, error) {
 	return strconv.AppendQuote(nil, strconv.FormatUint(uint64(n), 10)), nil
-}
-
-// UnmarshalJSON takes it with or without quotes.
-func (n *number) UnmarshalJSON(raw []byte) error {
-	v, err := strconv.ParseUint(strings.Trim(string(raw), `"`), 10, 64)
-	if err != nil {
-		return fmt.Errorf("%s is no version: give its digits in quotes", raw)
-	}
-	*n = number(v)
-	return nil
 }
 
 // moment is when a record expires, in ms since 1970, 0 for never; written as in

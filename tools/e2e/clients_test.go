@@ -23,6 +23,15 @@ func (c *cluster) curl(path string, args ...string) (string, string) {
 	return text[at+1:], text[:at]
 }
 
+// oversizedPut sends its whole body before it reads the response.
+const oversizedPut = `
+import sys, urllib.request as u
+try:
+    u.build_opener(u.ProxyHandler({})).open(u.Request(sys.argv[1], data=b"x" * 4194305, method="PUT"))
+except u.HTTPError as e:
+    print(e.code)
+`
+
 // What a person tries with curl does what it says, on real processes.
 func TestEndToEndCurl(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
@@ -39,6 +48,10 @@ func TestEndToEndCurl(t *testing.T) {
 		{"/v1/kv/fruit%2Fapple", []string{"-T", "-"}, "200", `"applied":true`}, // an empty upload
 		{"/v1/kv/fruit/apple", []string{"-X", "PUT", "--data-binary", "red"}, "200", `"applied":true`},
 		{"/v1/kv/fruit/apple", []string{"-X", "PUT", "-d", "no", "-H", "If-None-Match: *"}, "412", `"value":"red"`},
+		{"/v1/batch", []string{"-d", `{"operations":[{"op":"put","key":"gone","value":"1","if_version":null}]}`}, "400", "if_version"},
+		{"/v1/kv/gone", []string{"-X", "PUT", "-F", "file=x"}, "415", "--data-binary"},
+		{"/v1/kv/gone", []string{"-X", "PUT", "-d", "x", "-H", "Content-Encoding: gzip"}, "415", "gzip"},
+		{"/v1/kv/gone", []string{"-i"}, "404", "Cache-Control: no-store"},
 		{"/v1/kv/gone", nil, "404", `{"found":false}`},
 		{"/v1/kv/brief?ttl=1h", []string{"-X", "PUT", "-d", "x"}, "200", `"expires":"`},
 		{"/v1/increment/hits?delta=41", []string{"-X", "POST"}, "200", `"value":"41"`},
@@ -69,6 +82,11 @@ func TestEndToEndCurl(t *testing.T) {
 	if code, body := c.curl("/v1/kv/large"); code != "200" || body != strings.Repeat("\x00\xff\n", 1<<20) {
 		t.Errorf("a value of 3 MiB: %s, %d bytes came back", code, len(body))
 	}
+	t.Run("urllib", func(t *testing.T) {
+		if out := said(t, "", tool(t, "python3"), "-c", oversizedPut, "http://"+c.router.http+"/v1/kv/large"); out != "413\n" {
+			t.Error(out)
+		}
+	})
 	var known struct {
 		Routers []struct{ HTTP string }
 	}

@@ -1,0 +1,130 @@
+package rest
+
+import (
+	"bytes"
+	"crypto/md5"
+	"crypto/sha1"
+	"crypto/sha256"
+	"crypto/sha512"
+	"encoding/base64"
+	"hash"
+	"mime"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// content reads the body of a request, and obeys or refuses each header that says
+// how to read it. If ok is false, the request has been answered.
+func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), ok bool) {
+	if d := checkEncoding(w, r.Header); d != nil {
+		refuseAs(w, http.StatusUnsupportedMediaType, d)
+		return nil, nil, false
+	}
+	if parts := r.Header["Content-Range"]; len(parts) > 0 {
+		// The client is resuming an upload: the part would replace the whole.
+		refuse(w, invalid("a %s is written as a whole, and Content-Range says that this is a part of it: %q", what, parts[0]))
+		return nil, nil, false
+	}
+	body, release, d := h.body(w, r, limit, what)
+	if d != nil {
+		refuse(w, d)
+		return nil, nil, false
+	}
+	for _, fields := range []http.Header{r.Header, r.Trailer} {
+		if d := checkDigests(fields, body); d != nil {
+			release()
+			refuse(w, d)
+			return nil, nil, false
+		}
+	}
+	return body, release, true
+}
+
+// checkEncoding refuses a body that is a wrapper around the data. Headers are not
+// stored, so a reader could not unwrap it.
+func checkEncoding(w http.ResponseWriter, h http.Header) *kvpb.ErrorDetail {
+	for _, coding := range listItems(h["Content-Encoding"]) {
+		if !oneOf(coding, "identity") {
+			w.Header().Set("Accept-Encoding", "identity")
+			return invalid("Content-Encoding %q is not supported: send the body uncompressed; to store compressed bytes as a value, omit the header", coding)
+		}
+	}
+	for _, coding := range listItems(h["Content-Transfer-Encoding"]) {
+		if !oneOf(coding, "binary", "8bit", "7bit") {
+			return invalid("Content-Transfer-Encoding %q is not supported: send the bytes themselves", coding)
+		}
+	}
+	for _, mediaType := range h["Content-Type"] {
+		if kind, _, _ := strings.Cut(mediaType, "/"); oneOf(kind, "multipart") {
+			return invalid("a multipart Content-Type is not supported: send the data alone as the body, as curl --data-binary @FILE does")
+		}
+	}
+	return nil
+}
+
+// checkCharset refuses JSON that is declared in another charset than UTF-8. ASCII
+// passes under any name, because some libraries declare ISO-8859-1 by default.
+func checkCharset(h http.Header, body []byte) *kvpb.ErrorDetail {
+	_, params, _ := mime.ParseMediaType(h.Get("Content-Type")) // a malformed one declares nothing
+	charset := params["charset"]
+	if oneOf(charset, "", "utf-8", "utf8") || !bytes.ContainsFunc(body, func(r rune) bool { return r == 0 || r > unicode.MaxASCII }) {
+		return nil
+	}
+	return invalid("Content-Type has the charset %q: send JSON in UTF-8", charset)
+}
+
+var digestAlgorithms = map[string]func() hash.Hash{"md5": md5.New, "sha": sha1.New, "sha-256": sha256.New, "sha-512": sha512.New}
+
+// checkDigests verifies the checksums of RFC 1864, RFC 3230 and RFC 9530. Each
+// header must name at least one known algorithm.
+func checkDigests(h http.Header, body []byte) *kvpb.ErrorDetail {
+	for _, name := range []string{"Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
+		items := listItems(h[name])
+		if len(items) == 0 {
+			continue
+		}
+		sums := map[string]string{} // so that repeating an algorithm costs nothing
+		for _, item := range items {
+			if name == "Content-Md5" {
+				item = "md5=" + item
+			}
+			item, _, _ = strings.Cut(item, ";") // parameters
+			algorithm, given, _ := strings.Cut(item, "=")
+			if algorithm = strings.ToLower(algorithm); digestAlgorithms[algorithm] == nil {
+				continue
+			}
+			if sums[algorithm] == "" {
+				sum := digestAlgorithms[algorithm]()
+				sum.Write(body)
+				sums[algorithm] = base64.StdEncoding.EncodeToString(sum.Sum(nil))
+			}
+			if strings.Trim(given, ":=") != strings.TrimRight(sums[algorithm], "=") {
+				return invalid("%s does not match the body, whose %s in base64 is %s: check the header and send it again", name, algorithm, sums[algorithm])
+			}
+		}
+		if len(sums) == 0 {
+			return invalid("%s names no supported algorithm: use sha-256, sha-512, sha or md5", name)
+		}
+	}
+	return nil
+}
+
+// listItems splits the lines of a header that is a comma-separated list.
+func listItems(values []string) (items []string) {
+	for _, value := range values {
+		for item := range strings.SplitSeq(value, ",") {
+			if item = strings.TrimSpace(item); item != "" {
+				items = append(items, item)
+			}
+		}
+	}
+	return items
+}
+
+func oneOf(s string, known ...string) bool {
+	return slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(s, k) })
+}

@@ -1,0 +1,201 @@
+package rest
+
+import (
+	"bufio"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// oneWrite is valid as a batch and as a value.
+const oneWrite = `{"operations":[{"op":"put","key":"k","value":"v"}]}`
+
+// everyRoute lists the routes with k for each wildcard.
+func (h *house) everyRoute() []route {
+	served := h.server.http.Handler.(*handler)
+	all := append(served.routes(), served.originalRoutes()...)
+	for i := range all {
+		all[i].pattern = strings.NewReplacer("{key...}", "k", "{key}", "k", "{value}", "k", "{$}", "").Replace(all[i].pattern)
+	}
+	return all
+}
+
+func TestHeadersAboutTheBodyAreObeyedOrRefused(t *testing.T) {
+	m, s := md5.Sum([]byte(oneWrite)), sha256.Sum256([]byte(oneWrite))
+	md, sha := base64.StdEncoding.EncodeToString(m[:]), base64.StdEncoding.EncodeToString(s[:])
+	headers := map[int][]string{
+		http.StatusOK: {
+			"Content-Encoding: Identity", "Content-Transfer-Encoding: binary", "Content-Type: application/x-www-form-urlencoded",
+			"Content-Type: text/plain; charset=ISO-8859-1", "Content-MD5: " + md, "Digest: SHA-256=" + sha,
+			"Content-Digest: new=:AA==:, sha-256=:" + sha + ":", "Repr-Digest: sha-256=:" + sha + ":",
+		},
+		http.StatusUnsupportedMediaType: {
+			"Content-Encoding: gzip", "Content-Encoding: new", "Content-Encoding: identity, br", "Content-Encoding: identity\nContent-Encoding: deflate",
+			"Content-Transfer-Encoding: base64", "Content-Type: multipart/form-data; boundary=x", "Content-Type: Multipart/Mixed",
+		},
+		http.StatusBadRequest: {
+			"Content-Range: bytes 0-1/9", "Content-MD5: " + sha, "Digest: md5=" + md + ",sha=" + md,
+			"Content-Digest: sha-512=:" + sha + ":", "Content-Digest: new=:AA==:", "Repr-Digest: sha-256",
+		},
+	}
+	h := open(t, Config{})
+	for path, item := range readDocument(t).Paths.Map() {
+		for method, op := range item.Operations() {
+			if op.RequestBody == nil {
+				continue
+			}
+			for status, all := range headers {
+				for _, header := range all {
+					clear(h.rows)
+					got := h.do(method, strings.ReplaceAll(path, "{key}", "k"), oneWrite, strings.Split(header, "\n")...)
+					ok := status == http.StatusOK
+					offers := !ok && strings.HasPrefix(header, "Content-Encoding")
+					if got.status != status || (len(h.rows) > 0) != ok || (got.header.Get("Accept-Encoding") == "identity") != offers {
+						t.Errorf("%s %s with %q: %v and %d rows, want %d", method, path, header, got, len(h.rows), status)
+					}
+				}
+			}
+		}
+	}
+	h.do("POST", "/v1/batch", `{"operations":[{"op":"get","key":"é"}]}`, "Content-Type: application/json; charset=latin1").want(t, http.StatusUnsupportedMediaType)
+}
+
+func TestNoRouteIgnoresACondition(t *testing.T) {
+	h := open(t, Config{})
+	version := h.do("PUT", "/v1/kv/k", "1").header.Get("ETag")
+	for _, r := range h.everyRoute() {
+		for _, header := range []string{`If-Match: "1"`, "If-Match: ", "If-None-Match: *", "If-Unmodified-Since: Sat, 29 Oct 1994 19:43:31 GMT"} {
+			h.do(r.method, r.pattern, "", header)
+			h.do(r.method, r.pattern, oneWrite, header)
+			if h.do("GET", "/v1/kv/k", "").header.Get("ETag") != version {
+				t.Fatalf("%s %s wrote despite %s", r.method, r.pattern, header)
+			}
+		}
+	}
+	h.do("DELETE", "/v1/kv/k", `{"if_version":"1"}`).want(t, http.StatusBadRequest)
+	h.do("DELETE", "/v1/kv/k", `{}`).says(t, `{"applied":true,"existed":true}`)
+}
+
+// house.do checks Cache-Control, here and in all other tests.
+func TestEveryResponseStatesItsCacheability(t *testing.T) {
+	h := open(t, Config{})
+	for _, r := range append(h.everyRoute(), route{method: "GET", pattern: "/nowhere"}, route{method: "PATCH", pattern: "/v1/scan"}) {
+		for _, header := range []string{"Accept: */*", "Range: bytes=0-0", "Range: bytes=9-", "If-None-Match: *", `If-Match: "1"`} {
+			h.do("DELETE", "/v1/kv/k", "")
+			h.do(r.method, r.pattern, "", header)
+			h.do("PUT", "/v1/kv/k", "12")
+			h.do(r.method, r.pattern, "", header)
+		}
+	}
+}
+
+// statusOf reads a whole response.
+func statusOf(t *testing.T, c net.Conn) int {
+	t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+	answer, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if _, err := io.ReadAll(answer.Body); err != nil {
+		t.Fatal(err)
+	}
+	return answer.StatusCode
+}
+
+// Python's http.client, among others, reads only after it has sent the whole body.
+func TestAClientThatSendsBeforeItReadsGetsTheRefusal(t *testing.T) {
+	h := open(t, Config{MaxValueBytes: 1000, MaxBatchBytes: 1000, BodyPatience: time.Minute})
+	body := make([]byte, 16<<20) // more than the kernel buffers
+	sized := fmt.Sprintf("Content-Length: %d\r\n\r\n", len(body))
+	for head, want := range map[string]int{
+		"PUT /v1/kv/k HTTP/1.1":                               http.StatusRequestEntityTooLarge,
+		"POST /v1/batch HTTP/1.1":                             http.StatusRequestEntityTooLarge,
+		"PUT /v1/kv/k HTTP/1.1\r\nContent-Encoding: gzip":     http.StatusUnsupportedMediaType,
+		"PUT /v1/kv/k HTTP/1.1\r\nSec-Fetch-Site: cross-site": http.StatusForbidden,
+		"PUT /v1/kv/k HTTP/1.1\r\nIf-Match: x":                http.StatusBadRequest,
+		"POST /v1/increment/k HTTP/1.1":                       http.StatusBadRequest,
+		"POST /v1/kv/k HTTP/1.1":                              http.StatusMethodNotAllowed,
+		"PUT /nowhere HTTP/1.1":                               http.StatusNotFound,
+	} {
+		for start, end := range map[string]string{
+			sized: "", "Connection: close\r\n" + sized: "", "Expect: 100-continue\r\n" + sized: "",
+			fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", len(body)): "\r\n0\r\n\r\n",
+		} {
+			c := dial(t, h, head+"\r\nHost: x\r\n"+start)
+			if _, err := (&net.Buffers{body, []byte(end)}).WriteTo(c); err != nil {
+				t.Fatalf("%q, %q: %v", head, start, err)
+			}
+			if got := statusOf(t, c); got != want {
+				t.Errorf("%q, %q: %d, want %d", head, start, got, want)
+			}
+			c.Close()
+		}
+	}
+}
+
+func TestARefusalComesAtOnceAndDiscardingIsBounded(t *testing.T) {
+	h := open(t, Config{BodyPatience: time.Hour, ReadTimeout: time.Hour})
+	const head = "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 9999999999\r\n\r\n"
+	c := dial(t, h, head)
+	if got := statusOf(t, c); got != http.StatusRequestEntityTooLarge {
+		t.Error(got)
+	}
+	part := make([]byte, 1<<20)
+	for sent := 0; ; sent += len(part) {
+		if _, err := c.Write(part); err != nil {
+			break
+		}
+		if sent > 4*maxLingerBytes {
+			t.Fatalf("the server still reads after %d MiB", sent>>20)
+		}
+	}
+	raw(t, open(t, Config{BodyPatience: 50 * time.Millisecond}), head) // fails if the connection stays open
+}
+
+// pipeListener accepts one end of a net.Pipe, on which writes are never merged.
+type pipeListener struct{ conn net.Conn }
+
+func (l *pipeListener) Accept() (c net.Conn, err error) {
+	if c, l.conn = l.conn, nil; c == nil {
+		return nil, net.ErrClosed
+	}
+	return c, nil
+}
+func (*pipeListener) Close() error   { return nil }
+func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+func TestResponsesDoNotDependOnCuts(t *testing.T) {
+	const host, chunked = " HTTP/1.1\r\nHost: x\r\n", "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n1\r\nb\r\n0\r\n"
+	sized := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(oneWrite), oneWrite)
+	input := "PUT /v1/kv/k" + host + chunked + "\r\n" +
+		"POST /v1/batch" + host + sized +
+		"PUT /v1/kv/k" + host + "Content-Encoding: gzip\r\n" + sized +
+		"PUT /v1/kv/k" + host + "Trailer: Content-Digest\r\n" + chunked + "Content-Digest: md5=:AA==:\r\n\r\n" +
+		"GET /v1/kv/k" + host + "Connection: close\r\n\r\n"
+	want := regexp.MustCompile(`(?s)^HTTP/1.1 200 .*HTTP/1.1 200 .*HTTP/1.1 415 .*HTTP/1.1 400 .*HTTP/1.1 200 .*\r\n\r\nv$`)
+	for at := 1; at < len(input); at++ {
+		h, err := newHandler(Config{KV: newStore(), BodyPatience: time.Minute})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client, server := net.Pipe()
+		_ = http.Serve(&pipeListener{server}, h) // returns after the one connection is accepted
+		go func() {
+			_, _ = io.WriteString(client, input[:at])
+			_, _ = io.WriteString(client, input[at:])
+		}()
+		if got, _ := io.ReadAll(client); !want.Match(got) {
+			t.Fatalf("cut after %q:\n%s", input[:at], got)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package rest
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// jsonValue is a value from a document that has passed json.Valid, without the
+// white space around it.
+//
+// Requests are not decoded into structs, because encoding/json treats null as
+// absent and lets the last of two equal names win. Both can drop the condition
+// of a write.
+type jsonValue []byte
+
+var errUnknownField = errors.New("is not a known field: see /v1/openapi.json")
+
+// fields calls set for each field of an object, with the name in lower case. An
+// error of set continues a sentence that starts with that name.
+func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
+	if v[0] != '{' {
+		return fmt.Errorf("%s is not a JSON object", v)
+	}
+	seen := make([]string, 0, 8) // stays short: set refuses unknown names
+	for quoted, value := range v.children() {
+		text, err := quoted.text()
+		if err != nil {
+			return fmt.Errorf("%s %w", quoted, errUnknownField)
+		}
+		name := strings.ToLower(string(text))
+		if slices.Contains(seen, name) {
+			return fmt.Errorf("%s is given twice", quoted)
+		}
+		seen = append(seen, name)
+		if err := set(name, value); err != nil {
+			return fmt.Errorf("%s %w", quoted, err)
+		}
+	}
+	return nil
+}
+
+// children yields the names and values of an object, or nil and the elements of
+// an array. It does not allocate.
+func (v jsonValue) children() iter.Seq2[jsonValue, jsonValue] {
+	return func(yield func(name, value jsonValue) bool) {
+		var name jsonValue
+		start, depth, quoted := 1, 0, false
+		for i := 1; i < len(v); i++ {
+			switch c := v[i]; {
+			case quoted && c == '\\':
+				i++
+			case c == '"':
+				quoted = !quoted
+			case quoted:
+			case depth == 0 && c == ':':
+				name, start = bytes.TrimSpace(v[start:i]), i+1
+			case depth == 0 && c == ',', i == len(v)-1:
+				if value := bytes.TrimSpace(v[start:i]); len(value) == 0 || !yield(name, value) {
+					return
+				}
+				start = i + 1
+			case c == '{' || c == '[':
+				depth++
+			case c == '}' || c == ']':
+				depth--
+			}
+		}
+	}
+}
+
+// text returns the bytes of a string, never nil. They may be part of v.
+func (v jsonValue) text() ([]byte, error) {
+	if v[0] != '"' {
+		return nil, v.want("a string")
+	}
+	if bytes.IndexByte(v, '\\') < 0 {
+		return slices.Clip(v[1 : len(v)-1]), nil
+	}
+	var s string
+	if err := json.Unmarshal(v, &s); err != nil {
+		return nil, v.want("a string")
+	}
+	// encoding/json silently replaces half a surrogate pair with U+FFFD.
+	const replacement = string(utf8.RuneError)
+	if n := strings.Count(s, replacement); n > 0 {
+		source := strings.ToLower(strings.ReplaceAll(string(v), `\\`, ""))
+		if n > strings.Count(source, replacement)+strings.Count(source, `\ufffd`) {
+			return nil, errors.New("holds half a surrogate pair, which is no character: give the bytes in base64")
+		}
+	}
+	return []byte(s), nil
+}
+
+// base64 returns the bytes that a string encodes, never nil.
+func (v jsonValue) base64() ([]byte, error) {
+	b, err := v.text()
+	if err == nil {
+		b, err = base64.StdEncoding.AppendDecode([]byte{}, b)
+	}
+	if err != nil {
+		return nil, v.want("a string in standard base64, with padding")
+	}
+	return b, nil
+}
+
+func (v jsonValue) bool() (bool, error) {
+	if v[0] != 't' && v[0] != 'f' {
+		return false, v.want("true or false")
+	}
+	return v[0] == 't', nil
+}
+
+func (v jsonValue) int64() (*int64, error) {
+	n, err := strconv.ParseInt(v.unquoted(), 10, 64)
+	if err != nil {
+		return nil, v.want("a whole number of 64 bits, with or without quotes")
+	}
+	return &n, nil
+}
+
+func (v jsonValue) version() (*uint64, error) {
+	n, err := strconv.ParseUint(v.unquoted(), 10, 64)
+	if err != nil {
+		return nil, v.want(`the version that a read returned, or "if_absent":true for a key that was not found`)
+	}
+	return &n, nil
+}
+
+func (v jsonValue) duration() (time.Duration, error) {
+	d, ok := parseDuration(v.unquoted())
+	if !ok {
+		return 0, v.want(`a time such as "90s", "1h30m", or 90 for seconds`)
+	}
+	return d, nil
+}
+
+// unquoted lets numbers be written as strings: JavaScript has no other way to
+// write those above 2^53.
+func (v jsonValue) unquoted() string {
+	if v[0] != '"' {
+		return string(v)
+	}
+	text, _ := v.text() // empty after an error, which is no number either
+	return string(text)
+}
+
+func (v jsonValue) want(what string) error { return fmt.Errorf("is %s: give %s", v, what) }
+
+// String shortens the value for an error message.
+func (v jsonValue) String() string {
+	const most = 60
+	if len(v) > most {
+		return strings.ToValidUTF8(string(v[:most]), "") + "..."
+	}
+	return string(v)
+}

@@ -1,0 +1,80 @@
+package e2e
+
+import (
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// example is a command in a page of the docs, and the output printed below it.
+type example struct{ command, output string }
+
+// examples reads the commands that follow a prompt in the indented blocks of a page.
+func examples(t *testing.T, page, prompt string) []example {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []example
+	inBlock := false
+	for line := range strings.Lines(string(text)) {
+		code, indented := strings.CutPrefix(line, "    ")
+		switch command, prompted := strings.CutPrefix(code, prompt); {
+		case indented && prompted:
+			all, inBlock = append(all, example{command: command}), true
+		case inBlock && (indented || line == "\n"):
+			all[len(all)-1].output += code
+		default:
+			inBlock = false
+		}
+	}
+	if len(all) == 0 {
+		t.Fatalf("%s has no command after %q", page, prompt)
+	}
+	return all
+}
+
+// varying matches versions and times, which differ from run to run.
+var varying = regexp.MustCompile(`\d{15,}|\d{4}-\d\d-\d\dT[\d:.]+Z|Date: .*`)
+
+func (e example) check(t *testing.T, output string) {
+	t.Helper()
+	normal := func(s string) string {
+		return varying.ReplaceAllString(strings.TrimSpace(strings.ReplaceAll(s, "\r", "")), "*")
+	}
+	if normal(output) != normal(e.output) {
+		t.Errorf("%sprints\n%s\nand the page shows\n%s", e.command, output, e.output)
+	}
+}
+
+// The commands run as printed, on an empty cluster. Only the address is replaced.
+func TestEndToEndProtocolExamples(t *testing.T) {
+	c := found(t, 3, 8)
+	t.Run("http.md", func(t *testing.T) {
+		tool(t, "curl")
+		all := examples(t, "http.md", "$ ")
+		var script strings.Builder
+		for _, e := range all {
+			script.WriteString(strings.ReplaceAll(e.command, "localhost:7402", c.router.http) + "printf '\\0'\n")
+		}
+		outputs := strings.Split(said(t, "", "sh", "-ec", script.String()), "\x00")
+		for i, e := range all {
+			e.check(t, outputs[i])
+		}
+	})
+	t.Run("redis.md", func(t *testing.T) {
+		_, port, _ := net.SplitHostPort(c.router.redis)
+		var session example
+		for _, e := range examples(t, "redis.md", "127.0.0.1:7401") {
+			_, command, _ := strings.Cut(e.command, "> ")
+			session.command += command
+			session.output += strings.TrimSpace(e.output) + "\n"
+		}
+		output := said(t, session.command, tool(t, "redis-cli"), "--no-raw", "-p", port)
+		elapsed := regexp.MustCompile(`(?m)^\([\d.]+s\)\n`) // printed after a slow reply
+		session.check(t, elapsed.ReplaceAllString(output, ""))
+	})
+}
