@@ -139,6 +139,9 @@ func (s *Server) openEtcd(ctx context.Context) (err error) {
 
 func (s *Server) watchMember(ctx context.Context) error {
 	if s.member == nil {
+		if len(s.config.EtcdEndpoints) > 0 {
+			etcd.Monitor(ctx, s.etcd, s.log)
+		}
 		return nil
 	}
 	if err := s.member.Failure(ctx); err != nil {

@@ -64,8 +64,8 @@ func (t *Term) Read(ctx context.Context) (Promises, error) {
 	if err != nil {
 		return Promises{}, err
 	}
-	// The other reads are as of the same revision. It cannot be compacted away
-	// meanwhile: compaction keeps an hour.
+	// The other reads are as of the same revision. If an external etcd compacts it
+	// away meanwhile, they fail and the next term reads again.
 	revision := stores.Header.Revision
 	shards, err := t.readPrefix(ctx, shardPrefix, revision)
 	if err != nil {

@@ -1,0 +1,58 @@
+package etcd
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	inspectEvery = 10 * time.Minute
+	// longHistory is the number of revisions at which an etcd should have been
+	// compacted at least once.
+	longHistory = 10_000
+	// defaultQuotaBytes applies if etcd does not report its quota, as before 3.6.
+	defaultQuotaBytes = 2 << 30
+)
+
+// Monitor warns, at once and then periodically until ctx ends, if an external etcd
+// is on its way to becoming read-only. It does not compact: that would also remove
+// the history of other users of the etcd.
+func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
+	for ctx.Err() == nil {
+		for _, endpoint := range client.Endpoints() {
+			if risk := Inspect(ctx, client, endpoint, longHistory); risk != "" {
+				log.Warn(risk, "endpoint", endpoint)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(inspectEvery):
+		}
+	}
+}
+
+// Inspect returns what threatens one member, with the remedy. It returns "" if
+// nothing does or the member does not answer, which /readyz reports.
+func Inspect(ctx context.Context, client *clientv3.Client, endpoint string, maxRevisions int64) string {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	status, err := client.Status(ctx, endpoint)
+	if err != nil {
+		return ""
+	}
+	quota := status.DbSizeQuota
+	if quota == 0 {
+		quota = defaultQuotaBytes
+	}
+	if quota > 0 && status.DbSize > quota/5*4 { // a negative quota means none
+		return "the external etcd has used over 80% of its quota, at which it becomes read-only: run etcdctl compact, defrag and alarm disarm"
+	}
+	// Any key can be read at revision 1 until the first compaction.
+	if _, err := client.Get(ctx, "/", clientv3.WithRev(1)); err == nil && status.Header.Revision > maxRevisions {
+		return "the external etcd has never been compacted and becomes read-only when it is full: start it with --auto-compaction-retention=1h"
+	}
+	return ""
+}
