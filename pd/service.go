@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
 
@@ -152,7 +153,7 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 		return nil, status.Error(codes.Unavailable, "this placement driver has not reached etcd yet")
 	}
 	resp := &pdpb.DiscoverResponse{Pds: e.Addrs()}
-	if known, err := s.askLeader(ctx, e.Leader.Addr); err == nil {
+	if known, err := s.askLeader(ctx); err == nil {
 		resp.Cluster, resp.Routers = known.Cluster, known.Routers
 	}
 	return resp, nil
@@ -160,19 +161,18 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 
 // askLeader makes a call that only a leader answers, so that two drivers which
 // take each other for the leader do not ask in circles.
-func (s *service) askLeader(ctx context.Context, addr string) (*pdpb.ClusterStatusResponse, error) {
-	creds, err := s.server.config.TLS.Client()
+// It uses the forwarder's connection, which may take longer to open than one call.
+func (s *service) askLeader(ctx context.Context) (*pdpb.ClusterStatusResponse, error) {
+	conn, err := s.server.forward.leader()
 	if err != nil {
 		return nil, err
 	}
-	c, err := client.Open([]string{addr}, client.Options{Credentials: creds})
-	if err != nil {
-		return nil, err
+	if conn == nil {
+		return nil, s.server.notLeader()
 	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, forwardedBy, s.server.config.Name), time.Second)
 	defer cancel()
-	return c.ClusterStatus(ctx)
+	return pdpb.NewPDClient(conn).ClusterStatus(ctx, &pdpb.ClusterStatusRequest{}, grpc.WaitForReady(true))
 }
 
 // leading returns the term, or the answer of a driver that does not lead.

@@ -76,7 +76,7 @@ var borders = []border{
 var closed = map[string][]string{
 	// Programs of others take it in: what it does as a router does, and no more
 	// (docs/design/0006-calls-on-streams.md).
-	"router/client": {"proto", "internal/callstream", "internal/session"},
+	"router/client": {"proto", "internal/address", "internal/callstream", "internal/dial", "internal/session"},
 	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
 }
 

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -37,6 +37,9 @@ type Config struct {
 	// Conn, if not nil, is the connection that wires are opened on. When it is back
 	// from an outage a wire is opened at once.
 	Conn *grpc.ClientConn
+	// ConnectWait bounds how long calls wait for the first connection. Then they are
+	// refused, so that they can go elsewhere, while connecting continues. Default 3 s.
+	ConnectWait time.Duration
 	// MaxInflight bounds the unanswered calls. Default 8,192; one more is refused
 	// with ErrBusy.
 	MaxInflight int
@@ -59,6 +62,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	setDefault(&c.ConnectWait, 3*time.Second)
 	setDefault(&c.MaxInflight, 8192)
 	setDefault(&c.MaxInflightBytes, 64<<20)
 	setDefault(&c.MaxBatch, 1024)
@@ -111,10 +115,7 @@ func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 	return []grpc.DialOption{
 		vtcodec.DialOption(),
 		grpc.WithTransportCredentials(creds),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: MaxRedial},
-			MinConnectTimeout: time.Second,
-		}),
+		dial.Reconnect(20*time.Millisecond, MaxRedial),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:    10 * time.Second, // grpc raises anything shorter to this
 			Timeout: 3 * time.Second,

@@ -27,7 +27,7 @@ func (s *Stream) run(ctx context.Context) {
 	pause.MaxInterval = s.config.MaxBackoff
 	var since time.Time // of the present outage, zero if there is none
 	for ctx.Err() == nil {
-		heard, err := s.connect(ctx)
+		heard, err := s.connect(ctx, since.IsZero())
 		if ctx.Err() != nil {
 			return
 		}
@@ -46,13 +46,10 @@ func (s *Stream) run(ctx context.Context) {
 
 // connect serves one wire until it breaks. heard is true if anything came in:
 // only then is the other side known to be well.
-func (s *Stream) connect(ctx context.Context) (heard bool, err error) {
+func (s *Stream) connect(ctx context.Context, first bool) (heard bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if err := s.alive(ctx); err != nil {
-		return false, plain(err)
-	}
-	wire, err := s.config.Open(ctx)
+	wire, err := s.open(ctx, first)
 	if err != nil {
 		return false, plain(err)
 	}
@@ -77,6 +74,29 @@ func (s *Stream) connect(ctx context.Context) (heard bool, err error) {
 	cancel(nil)
 	others.Wait() // after it, no call is in a message that is being written
 	return heard, err
+}
+
+var errConnecting = errors.New("still connecting")
+
+// open opens a wire. Calls queue only during the first attempt: later ones follow
+// a failure, which refuses them.
+func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
+	if first {
+		down, refused := &DownError{Since: time.Now(), Cause: errConnecting}, make(chan struct{})
+		late := time.AfterFunc(s.config.ConnectWait, func() {
+			defer close(refused)
+			s.fail(errConnecting, down)
+		})
+		defer func() {
+			if !late.Stop() {
+				<-refused
+			}
+		}()
+	}
+	if err := s.alive(ctx); err != nil {
+		return nil, err
+	}
+	return s.config.Open(ctx)
 }
 
 func (s *Stream) read(ctx context.Context, wire Wire) (heard bool, err error) {

@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/version"
@@ -33,6 +35,8 @@ type Daemon struct {
 	Environment []string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
+	// Addresses are checked before Start.
+	Addresses Addresses
 	// Start takes its ports and directories, and returns what runs until its
 	// context ends. The ports of a process that has a pid file are its own.
 	Start func(Common) (Runner, error)
@@ -47,8 +51,9 @@ type Common struct {
 // Runner serves until its context ends.
 type Runner interface{ Run(context.Context) error }
 
-// Main runs the daemon and ends the process: with 0 if it was told to stop, 1
-// otherwise. The first signal stops it in good order, a second one at once.
+// Main runs the daemon and ends the process: with 0 if it was told to stop, 2 for
+// an address that can never work, 1 otherwise.
+// The first signal stops it in good order, a second one at once.
 func Main(d Daemon) {
 	beginAnew(d.Environment)
 	tolerateGarbage()
@@ -56,6 +61,9 @@ func Main(d Daemon) {
 	context.AfterFunc(ctx, stop) // later signals have their usual effect
 	if err := Command(d).ExecuteContext(ctx); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", d.Name, err)
+		if errors.As(err, new(*address.Error)) {
+			os.Exit(2)
+		}
 		os.Exit(1)
 	}
 }
@@ -78,7 +86,7 @@ func Command(d Daemon) *cobra.Command {
 		Version:       d.version(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), d) },
+		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), d, cmd.Flags()) },
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.CompletionOptions.DisableDefaultCmd = true
@@ -105,12 +113,18 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 }
 
-func (o *options) run(ctx context.Context, d Daemon) error {
+func (o *options) run(ctx context.Context, d Daemon, flags *pflag.FlagSet) error {
 	log, err := telemetry.NewLogger(os.Stderr, o.logLevel, o.logFormat)
 	if err != nil {
 		return err
 	}
 	o.common.Log = log
+	if err := d.Addresses.check(flags, log); err != nil {
+		return err
+	}
+	if err := bypassProxies(); err != nil {
+		return err
+	}
 	if o.cores > 0 {
 		runtime.GOMAXPROCS(int(o.cores))
 	}

@@ -2,8 +2,11 @@ package hop
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +17,7 @@ import (
 	"storj.io/drpc/drpcmetadata"
 	"storj.io/drpc/drpcmigrate"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
@@ -32,19 +36,18 @@ const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}
 
-// connectTimeout bounds waiting for an address to answer at all, and
-// secureTimeout for that and for agreeing on keys.
-const (
-	connectTimeout = time.Second
-	secureTimeout  = 3 * time.Second
-)
+// connectTimeout bounds the TCP handshake alone, which is one round trip and does
+// not wait for a busy process. On a slower link a store counts as gone anyway
+// (silentFor), and a new attempt finds the end of a partition sooner than TCP's
+// retransmissions do.
+const connectTimeout = time.Second
 
 // NewStream connects, begins a stream and returns once the other side serves it.
 // Connection and stream end with ctx, and when an error has been received.
 func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	connection, err := c.connect(ctx)
 	if err != nil {
-		return nil, status.Error(codes.Unavailable, err.Error())
+		return nil, status.Error(codes.Unavailable, dial.Explain(err.Error()))
 	}
 	d := drpcconn.NewWithOptions(connection, drpcconn.Options{Manager: options()})
 	go connection.listen(d.Closed())
@@ -57,9 +60,18 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 	}
 	if err != nil {
 		_ = d.Close() // what matters is why it came to that
-		return nil, status.Error(codes.Unavailable, plain(err))
+		return nil, status.Error(codes.Unavailable, c.explain(ctx, err))
 	}
 	return &called{stream: stream{s}, ctx: ctx, close: func() { _ = d.Close() }}, nil
+}
+
+// explain says why a new connection ended before the server's first message.
+func (c Caller) explain(ctx context.Context, err error) string {
+	closed := errors.Is(err, io.EOF) || errors.Is(err, context.Canceled) || errors.Is(err, syscall.ECONNRESET)
+	if closed && ctx.Err() == nil && c.Credentials.Info().SecurityProtocol != "tls" {
+		return "the connection was closed without an answer" + dial.NeedsTLS
+	}
+	return dial.Explain(plain(err))
 }
 
 // Invoke is for single calls, which nothing of ours makes this way.
@@ -68,7 +80,7 @@ func (c Caller) Invoke(context.Context, string, any, any, ...grpc.CallOption) er
 }
 
 func (c Caller) connect(ctx context.Context) (*heard, error) {
-	ctx, cancel := context.WithTimeout(ctx, secureTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dial.Timeout)
 	defer cancel()
 	dialer := net.Dialer{Timeout: connectTimeout}
 	raw, err := dialer.DialContext(ctx, "tcp", c.Address)

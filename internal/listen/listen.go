@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"syscall"
 )
@@ -59,6 +60,10 @@ func explain(addr, flag string, err error) error {
 		holder, ok := holderOf(addr)
 		if !ok {
 			return fmt.Errorf("port %s is taken by another process: stop that one, or choose another address with --%s: %w",
+				addr, flag, err)
+		}
+		if holder.pid == os.Getpid() {
+			return fmt.Errorf("port %s is taken by another address flag of this process, or its default: choose another address with --%s: %w",
 				addr, flag, err)
 		}
 		return fmt.Errorf("port %s is taken by %s (pid %d): stop it (kill %d), or choose another address with --%s: %w",

@@ -3,10 +3,8 @@ package listen_test
 import (
 	"errors"
 	"net"
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,7 +26,7 @@ func TestATakenPortNamesPortHolderAndFlag(t *testing.T) {
 	}
 	want := []string{addr, " --metrics-addr"}
 	if runtime.GOOS == "linux" {
-		want = append(want, "kill "+strconv.Itoa(os.Getpid()))
+		want = append(want, "another address flag of this process")
 	}
 	for _, w := range want {
 		if !strings.Contains(err.Error(), w) {

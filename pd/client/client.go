@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,10 +11,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/miruvor/miruvor/internal/dial"
 )
 
 // Options tune a Client. The zero value is fit for use.
@@ -138,20 +141,26 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
+// awaitConn waits up to CallTimeout for a connection to succeed or fail. A slower
+// one continues in the background while the next endpoint is tried.
+func (c *Client) awaitConn(ctx context.Context, conn *grpc.ClientConn) error {
+	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
+	defer cancel()
+	for state := conn.GetState(); state == connectivity.Idle || state == connectivity.Connecting; state = conn.GetState() {
+		conn.Connect()
+		if !conn.WaitForStateChange(ctx, state) {
+			return errors.New("still connecting")
+		}
+	}
+	return nil
+}
+
 // dialOptions keep reconnecting quick: a placement driver that restarts must be
 // found within a second or two, and one that hangs must be noticed.
 func (c *Client) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(c.options.Credentials),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{
-				BaseDelay:  50 * time.Millisecond,
-				Multiplier: 1.6,
-				Jitter:     0.2,
-				MaxDelay:   c.options.MaxBackoff,
-			},
-			MinConnectTimeout: c.options.CallTimeout,
-		}),
+		dial.Reconnect(firstPause, c.options.MaxBackoff),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:    10 * time.Second, // grpc raises anything shorter to this
 			Timeout: 3 * time.Second,

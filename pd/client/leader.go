@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -70,7 +71,7 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 			queue = slices.Insert(queue, 0, stop{addr: hint}, stop{addr: addr, passing: true})
 			continue
 		}
-		failures = append(failures, addr+": "+plain(err))
+		failures = append(failures, addr+": "+dial.Explain(plain(err)))
 		answered = answered || notLeader(err)
 		if errors.As(err, new(broken)) {
 			break
@@ -109,6 +110,9 @@ func (b broken) Unwrap() error { return b.error }
 func (c *Client) tryAt(ctx context.Context, at stop, try attempt) error {
 	conn, err := c.conn(at.addr)
 	if err != nil {
+		return err
+	}
+	if err := c.awaitConn(ctx, conn); err != nil {
 		return err
 	}
 	if !at.passing {

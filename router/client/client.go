@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/session"
 )
 
@@ -81,12 +82,16 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	addrs, err = address.Usable(address.Router, "client: router", addrs, func(err error) { o.Log.Warn("ignoring an address", "cause", err) })
+	if err != nil {
+		return nil, err
+	}
 	c := &Client{options: o}
 	if !o.NoSession {
 		c.session = session.New(rand.Uint64())
 	}
 	for _, addr := range addrs {
-		e, err := dial(addr, o)
+		e, err := newEndpoint(addr, o)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("client: router %s: %w", addr, err)

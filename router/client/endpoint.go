@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -19,7 +21,7 @@ type endpoint struct {
 	stream *callstream.Stream
 }
 
-func dial(addr string, o Options) (*endpoint, error) {
+func newEndpoint(addr string, o Options) (*endpoint, error) {
 	conn, err := grpc.NewClient("dns:///"+addr, callstream.DialOptions(o.Credentials)...)
 	if err != nil {
 		return nil, err
@@ -28,6 +30,7 @@ func dial(addr string, o Options) (*endpoint, error) {
 		Open:        func(ctx context.Context) (callstream.Wire, error) { return kvpb.NewKVClient(conn).Stream(ctx) },
 		Alive:       func(ctx context.Context) error { return check(ctx, conn) },
 		Conn:        conn,
+		ConnectWait: time.Second,
 		MaxInflight: o.MaxInflight,
 		Log:         o.Log.With("router", addr),
 	})
@@ -42,7 +45,7 @@ func dial(addr string, o Options) (*endpoint, error) {
 // for the calls to find out.
 func (e *endpoint) ping(ctx context.Context) error {
 	if err := check(ctx, e.conn, grpc.WaitForReady(true)); err != nil {
-		return fmt.Errorf("%s: %s", e.addr, status.Convert(err).Message())
+		return fmt.Errorf("%s: %s", e.addr, dial.Explain(status.Convert(err).Message()))
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
 	eventually(t, time.Minute, "the new store to refuse the old router", func() error {
 		got := miructl(t, "", c.router.addr, "kv", "put", "before", "astray", "--timeout", "1s")
 		if got.code == 0 {
-			t.Fatal("the router wrote to a store of another cluster")
+			t.Fatal("safety violation: the router wrote to a store of another cluster")
 		}
 		return containsAll(got.err, "wrong cluster")
 	})

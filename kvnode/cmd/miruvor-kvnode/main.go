@@ -3,6 +3,7 @@
 package main
 
 import (
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/daemon"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/kvnode"
@@ -16,6 +17,10 @@ func main() {
 		Formats: append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),
 		Linked:  rocks.Version(), Environment: rocks.Environment(),
 		Flags: o.flags,
+		Addresses: daemon.Addresses{
+			Listen: []string{"addr", "metrics-addr"},
+			Dial:   map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},
+		},
 		Start: func(c daemon.Common) (daemon.Runner, error) {
 			o.config.Log, o.config.TLS = c.Log, c.TLS
 			o.config.OpenEngine = o.openEngine

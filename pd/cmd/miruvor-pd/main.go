@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/daemon"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/pd"
@@ -19,6 +20,12 @@ func main() {
 		Name: "miruvor-pd", Short: "Run a placement driver",
 		Formats: []version.Format{{Name: "etcd records", Version: meta.Format}},
 		Flags:   func(f *pflag.FlagSet) { flags(f, &c) },
+		Addresses: daemon.Addresses{
+			Listen: []string{"addr", "etcd-client-addr", "etcd-peer-addr", "metrics-addr"},
+			Dial: map[string]address.Form{
+				"advertise-addr": address.Dial, "initial-cluster": address.Members, "join": address.Etcd, "etcd-endpoints": address.Etcd,
+			},
+		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS = common.Log, common.TLS
 			return pd.New(c)

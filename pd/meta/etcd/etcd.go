@@ -19,6 +19,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
 
+	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 )
@@ -88,6 +90,9 @@ type Server struct {
 func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	log := newLogCore(c.Log.With("part", "etcd"))
+	if address.Collide(c.ClientAddr, c.PeerAddr) {
+		return nil, &address.Error{Source: "--etcd-peer-addr", Addr: c.PeerAddr, Cause: errors.New("--etcd-client-addr has the same port: give each flag its own")}
+	}
 	// etcd's own error names neither the holder of a port nor the remedy.
 	for addr, flag := range map[string]string{c.ClientAddr: "etcd-client-addr", c.PeerAddr: "etcd-peer-addr"} {
 		if err := listen.Check(addr, flag); err != nil {
@@ -293,7 +298,7 @@ func Dial(endpoints []string, files tlsconfig.Files, log *slog.Logger) (*clientv
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	conf := clientv3.Config{
 		Endpoints:            endpoints,
-		DialTimeout:          2 * time.Second,
+		DialTimeout:          dial.Timeout,
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
 		Logger:               zap.New(newLogCore(log.With("part", "etcd client"))),

@@ -18,8 +18,8 @@ import (
 const (
 	// joinTimeout bounds what a joining member asks of the others, aliveTimeout
 	// how long the member whose place it takes has to show that it lives.
-	joinTimeout  = 20 * time.Second
-	aliveTimeout = 2 * time.Second
+	joinTimeout  = 25 * time.Second
+	aliveTimeout = 5 * time.Second
 )
 
 // ErrTaken means that the member whose place was to be taken lives.

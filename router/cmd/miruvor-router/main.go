@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/daemon"
 	"github.com/miruvor/miruvor/router"
 )
@@ -16,6 +17,10 @@ func main() {
 	daemon.Main(daemon.Daemon{
 		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",
 		Flags: func(f *pflag.FlagSet) { flags(f, &c) },
+		Addresses: daemon.Addresses{
+			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "http-addr"},
+			Dial: map[string]address.Form{"advertise-addr": address.Router, "pd": address.GRPC},
+		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS = common.Log, common.TLS
 			return router.New(c)

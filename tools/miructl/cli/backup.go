@@ -83,7 +83,7 @@ func (e *env) origin(ctx context.Context) (o backup.Options, keys int64, err err
 	if err != nil {
 		return o, -1, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(findTimeout, e.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
 	defer cancel()
 	scout, err := pdclient.Open(e.endpoints, pdclient.Options{Credentials: credentials})
 	if err != nil {

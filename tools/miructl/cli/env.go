@@ -10,14 +10,12 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 )
 
-const (
-	defaultEndpoint = "localhost:7400"
-	findTimeout     = 3 * time.Second
-)
+const defaultEndpoint = "localhost:7400"
 
 // env is what every command shares: where the cluster is and how to answer.
 type env struct {
@@ -40,11 +38,19 @@ func (e *env) addFlags(flags *pflag.FlagSet) {
 }
 
 // validate completes and checks the flags.
-func (e *env) validate() error {
+func (e *env) validate(warn func(error)) (err error) {
+	source := "--endpoints"
 	if len(e.endpoints) == 0 {
+		source = "MIRUVOR_ENDPOINTS"
 		e.endpoints = strings.FieldsFunc(os.Getenv("MIRUVOR_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
 	}
+	if len(e.endpoints) == 0 {
+		source = "the profile's endpoint"
+	}
 	if err := e.completeFromProfile(); err != nil {
+		return err
+	}
+	if e.endpoints, err = address.Usable(address.GRPC, source, e.endpoints, warn); err != nil {
 		return err
 	}
 	if len(e.endpoints) == 0 {
@@ -72,9 +78,13 @@ func (e *env) askPD(ctx context.Context, fn func(context.Context, *pdclient.Clie
 	return fn(ctx, pd)
 }
 
-// findPD does not use up the whole timeout where nobody listens at all.
+// findTimeout bounds the first contact with the cluster. It is short, because often
+// no server runs at all, and grows with --timeout for slow links.
+func (e *env) findTimeout() time.Duration { return max(3*time.Second, e.timeout/3) }
+
+// findPD opens a client of the placement drivers.
 func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.findTimeout())
 	defer cancel()
 	credentials, err := e.tls.Client()
 	if err != nil {

@@ -230,7 +230,7 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 // findRouters asks until the cluster knows a router: after a change of the
 // leading placement driver the routers need a moment to reach the new one.
 func (e *env) findRouters(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(findTimeout, e.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
 	defer cancel()
 	credentials, err := e.tls.Client()
 	if err != nil {

@@ -56,7 +56,7 @@ will do: both say who else serves the cluster).`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := e.validate(); err != nil {
+			if err := e.validate(func(err error) { cmd.PrintErrln("miructl: ignoring", err) }); err != nil {
 				return err
 			}
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra checks them only after this hook

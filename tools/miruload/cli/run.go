@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
@@ -52,7 +53,7 @@ latency counts from when they were due.
 An interrupted run reports what it has measured and verified so far.`,
 		Example: `  miruload run --endpoints localhost:7400 --mix put --callers 256
   miruload run --ready-file ready.json --mix ycsb-b --rate 20000 --callers 1000 --verify`,
-		Args: cobra.NoArgs,
+		Args: cobra.MatchAll(cobra.NoArgs, f.checkEndpoints),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
@@ -151,6 +152,14 @@ func (f *runFlags) keep(r *result.Run) error {
 		return negative{fmt.Errorf("%d of %d reads were wrong", r.Verify.Wrong, r.Verify.Reads)}
 	}
 	return nil
+}
+
+// checkEndpoints rejects addresses that the target's client can never use.
+func (f *runFlags) checkEndpoints(cmd *cobra.Command, _ []string) (err error) {
+	f.endpoints, err = address.Usable(target.AddressForm(f.target), "--endpoints", f.endpoints, func(err error) {
+		cmd.PrintErrln("miruload: ignoring", err)
+	})
+	return err
 }
 
 // findServers learns where the servers are and which processes they are.

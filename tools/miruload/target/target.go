@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/miruvor/miruvor/internal/address"
 )
 
 // KV is one connection to a store.
@@ -58,6 +60,24 @@ var openers = map[string]opener{
 
 // Names lists the targets.
 func Names() []string { return slices.Sorted(maps.Keys(openers)) }
+
+// AddressForm returns the form of a target's endpoints.
+func AddressForm(name string) address.Form {
+	return func(addr string) error {
+		switch {
+		case name == "etcd":
+			return address.Etcd(addr)
+		case name == "miruvor":
+			return address.Router(addr)
+		case name == "miruvor-http" && !strings.Contains(addr, "://"):
+			host, _, _ := strings.Cut(addr, "/") // the port is optional, and a path may follow
+			return address.Router(host)
+		case strings.HasSuffix(name, "redis") && strings.HasPrefix(addr, "/"):
+			return nil // a Unix socket
+		}
+		return address.GRPC(addr)
+	}
+}
 
 // Open makes one connection to a target and proves that somebody answers.
 func Open(ctx context.Context, name string, o Options) (KV, error) {
