@@ -18,6 +18,8 @@ func (m *Machine) apply(c *command.Command) (Outcome, error) {
 	switch c.Kind {
 	case command.Tick:
 		out.Applied = true
+	case command.RaiseLevel:
+		m.state.Level, out.Applied = max(m.state.Level, c.Level()), true
 	case command.Batch:
 		out, err = m.applyBatch(c)
 	case command.DeleteRange:
@@ -182,8 +184,7 @@ func (m *Machine) untouched(r Record) Outcome {
 	return out
 }
 
-// version is generation:16 | sequence:48 (R35).
-func (m *Machine) version() uint64 { return uint64(m.state.Generation)<<48 | m.state.Sequence }
+func (m *Machine) version() uint64 { return m.state.Version() }
 
 func (m *Machine) put(key []byte, r Record, stored *Record) {
 	m.state.Sequence++

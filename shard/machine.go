@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -52,6 +54,7 @@ type Apply struct {
 	beyond []Bound
 	reply  []raftpb.Message // to the replica, once the run is applied
 	time   uint64           // the shard's, behind the run
+	newest level.Level      // of the replica's Config; zero: that of this build
 }
 
 // Bound ties the proposals of one entry to its index.
@@ -78,9 +81,18 @@ func (a *Apply) Bytes() int {
 	return bytes
 }
 
+// Boundary reports whether the run is a boundary entry, with which its batch must
+// end (L5).
+func (a *Apply) Boundary() bool { return len(a.Entries) == 1 && isBoundary(&a.Entries[0]) }
+
+func isBoundary(e *raftpb.Entry) bool {
+	return e.Type == raftpb.EntryNormal && command.IsBoundary(e.Data)
+}
+
 // NewMachine returns the machine of a replica whose space holds state s and
 // configuration c. It keeps the view until Close.
 func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s State, c Configuration) *Machine {
+	s.Level = level.Of(s.Level)
 	return &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 }
 
@@ -202,6 +214,11 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Apply, proposals []*Proposal)
 	if errors.Is(err, command.ErrNewerFormat) {
 		return err
 	}
+	if h.Level > m.state.Level {
+		if err := level.Check("this store", cmp.Or(run.newest, level.Newest), h.Level); err != nil {
+			return err
+		}
+	}
 	m.sessions.writes, m.made, m.told = h.Count, 0, 0
 	if err == nil {
 		m.state.Time = max(m.state.Time, h.Time)
@@ -210,6 +227,12 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Apply, proposals []*Proposal)
 	var c command.Command
 	n := 0
 	for ; err == nil && d.Next(&c); n++ {
+		if h.Level > m.state.Level && c.Kind != command.RaiseLevel { // L3
+			if n < len(proposals) {
+				proposals[n].Outcome = Outcome{Refusal: AboveLevel}
+			}
+			continue
+		}
 		if c.Kind == command.RaiseFence {
 			m.raiseFence(c.Fence, run)
 			continue

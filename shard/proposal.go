@@ -87,6 +87,8 @@ const (
 	// Crowded: the commands before it in the entry have made too much. It was not
 	// looked at, and may be sent again.
 	Crowded
+	// AboveLevel: the entry needs a higher feature level than the shard has.
+	AboveLevel
 )
 
 // Read asks for a linearizable point to read at. Ownership goes as for a

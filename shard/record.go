@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
@@ -55,11 +56,13 @@ type Record struct {
 const (
 	recordFormat = 1 // u8 format, u64 version, uvarint expiry, value
 	// StateFormat is that of the applied state: u8 format, u32 generation, u64
-	// index, term, sequence, time, epoch's term, epoch's leader; format 1 ends
-	// before the epoch.
-	StateFormat = 2
+	// index, term, sequence, time, epoch's term, epoch's leader, version base, u16
+	// level. Format 2, which a shard at the first level writes, ends before the
+	// version base, format 1 before the epoch.
+	StateFormat = 3
 	confFormat  = 1 // u8 format, uvarints: index, fence, count and names of departed; raftpb.ConfState
-	stateBytes  = 1 + 4 + 6*8
+	stateBytes  = stateBytes2 + 8 + 2
+	stateBytes2 = 1 + 4 + 6*8
 	stateBytes1 = 1 + 4 + 4*8
 )
 
@@ -97,6 +100,10 @@ type State struct {
 	Sequence   uint64 // of the newest version
 	Time       uint64 // the greatest envelope time applied, in ms
 	Epoch      Epoch  // of this generation
+	// Level decides what applying a command does; the binary never does (L3).
+	Level level.Level
+	// VersionBase is zero in a shard that was created at the first level.
+	VersionBase uint64
 }
 
 func (s State) encode() []byte {
@@ -106,17 +113,19 @@ func (s State) encode() []byte {
 	for _, v := range []uint64{s.Applied.Index, s.Applied.Term, s.Sequence, s.Time, s.Epoch.Term, uint64(s.Epoch.Leader)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	return b
+	if s.Level <= level.First {
+		b[0] = 2
+		return b
+	}
+	b = binary.LittleEndian.AppendUint64(b, s.VersionBase)
+	return binary.LittleEndian.AppendUint16(b, uint16(s.Level))
 }
 
 func parseState(b []byte) (State, error) {
 	if err := checkFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
-	want := stateBytes
-	if b[0] == 1 {
-		want = stateBytes1
-	}
+	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes}[b[0]]
 	if len(b) != want {
 		return State{}, fmt.Errorf("state: %d bytes instead of %d", len(b), want)
 	}
@@ -126,11 +135,18 @@ func parseState(b []byte) (State, error) {
 		Applied:    raftlog.Position{Index: field(0), Term: field(1)},
 		Sequence:   field(2),
 		Time:       field(3),
+		Level:      level.First,
 	}
 	if b[0] > 1 {
 		s.Epoch = Epoch{Term: field(4), Leader: ident.PeerID(field(5))}
 	}
-	return s, nil
+	if b[0] > 2 {
+		s.VersionBase, s.Level = field(6), level.Level(binary.LittleEndian.Uint16(b[stateBytes-2:]))
+		if s.Level <= level.First {
+			return State{}, fmt.Errorf("state: level %d in format %d", s.Level, b[0])
+		}
+	}
+	return s, level.Check("this store", level.Newest, s.Level)
 }
 
 func (c *Configuration) encode() ([]byte, error) {

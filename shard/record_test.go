@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
@@ -37,6 +38,10 @@ func TestStatesSurviveTheirEncoding(t *testing.T) {
 			Applied:    raftlog.Position{Index: number.Draw(t, "index"), Term: number.Draw(t, "term")},
 			Sequence:   number.Draw(t, "sequence"),
 			Time:       number.Draw(t, "time"),
+			Level:      level.First,
+		}
+		if rapid.Bool().Draw(t, "raised") {
+			want.Level, want.VersionBase = level.Newest, number.Draw(t, "version base")
 		}
 		got, err := parseState(want.encode())
 		if err != nil || got != want {
@@ -70,8 +75,8 @@ func TestNewerFormatsAreRefusedByName(t *testing.T) {
 	}
 	for name, parse := range parsers {
 		t.Run(name, func(t *testing.T) {
-			if err := parse([]byte{3, 1, 2, 3}); !errors.Is(err, errNewerFormat) {
-				t.Errorf("format 3: %v", err)
+			if err := parse([]byte{StateFormat + 1, 1, 2, 3}); !errors.Is(err, errNewerFormat) {
+				t.Errorf("a newer format: %v", err)
 			}
 			for _, b := range [][]byte{nil, {0}, {1}} {
 				if err := parse(b); err == nil || errors.Is(err, errNewerFormat) {
@@ -88,7 +93,7 @@ func TestAFoundedSpaceLoads(t *testing.T) {
 	if _, _, err := Load(view); err == nil {
 		t.Error("an empty space loads")
 	}
-	state := State{Generation: 3, Applied: raftlog.Position{Index: 10, Term: 3 << 32}, Sequence: 5}
+	state := State{Generation: 3, Applied: raftlog.Position{Index: 10, Term: 3 << 32}, Sequence: 5, Level: level.First}
 	conf := Configuration{Index: 10, ConfState: raftpb.ConfState{Voters: []uint64{1, 2, 3}}}
 	b := e.NewBatch()
 	defer b.Release()
@@ -105,7 +110,7 @@ func TestAFoundedSpaceLoads(t *testing.T) {
 }
 
 func TestAStateOfTheFirstFormatHasNoEpoch(t *testing.T) {
-	s := State{Generation: 3, Sequence: 9, Time: 7}
+	s := State{Generation: 3, Sequence: 9, Time: 7, Level: level.First}
 	s.Applied.Index, s.Applied.Term = 5, 4
 	old := append([]byte{1}, s.encode()[1:stateBytes1]...)
 	if got, err := parseState(old); err != nil || got != s {

@@ -2,7 +2,6 @@ package shard
 
 import (
 	"fmt"
-	"math"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -60,52 +59,6 @@ type Replica struct {
 	applied uint64
 	// durable trails applied: what would survive the machine's power.
 	durable uint64
-}
-
-// Config says how a group keeps time. Units are ticks.
-type Config struct {
-	ElectionTicks  int // default 10
-	HeartbeatTicks int // default 2
-	// RoundsInFlight bounds the entries of this replica that are proposed and
-	// not committed; more writes wait and share the next entry. Default 2.
-	RoundsInFlight int
-	// RunBytes bounds the entries that are applied at a time, unless there is only
-	// one. Default 128 KiB.
-	RunBytes int
-	// Clock is the wall clock in ms since 1970, by which a leader sets its time
-	// when it is elected. Elapsed counts ms and is never set: it says how time
-	// goes on from there. Default: Clock.
-	Clock, Elapsed func() uint64
-	// Latest is what the clocks of other stores allow a leader to set its shard's
-	// time to. Default: any time.
-	Latest func() uint64
-	Lease  LeaseConfig
-	Log    raft.Logger
-}
-
-func (c Config) withDefaults() Config {
-	if c.ElectionTicks == 0 {
-		c.ElectionTicks = 10
-	}
-	if c.HeartbeatTicks == 0 {
-		c.HeartbeatTicks = 2
-	}
-	if c.RoundsInFlight == 0 {
-		c.RoundsInFlight = 2
-	}
-	if c.RunBytes == 0 {
-		c.RunBytes = 128 << 10
-	}
-	if c.Elapsed == nil {
-		c.Elapsed = c.Clock
-	}
-	if c.Latest == nil {
-		c.Latest = func() uint64 { return math.MaxUint64 }
-	}
-	if c.Log == nil {
-		c.Log = quiet{}
-	}
-	return c
 }
 
 // Bounds of one replica. What a follower catches up from comes in messages that

@@ -49,6 +49,9 @@ func (w *writes) take() (proposals, late []*Proposal, bytes int) {
 			late = append(late, p)
 			continue
 		}
+		if len(proposals) > 0 && (p.Command.Boundary() || proposals[0].Command.Boundary()) {
+			break
+		}
 		size := p.Command.Size()
 		if len(proposals) > 0 && bytes+size > command.MaxEntryBytes {
 			break
@@ -92,10 +95,7 @@ func (r *Replica) proposeEntry() {
 		}
 		h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.writes.clock.now(), Count: len(proposals)}
 		r.writes.next += uint64(len(proposals))
-		entry := command.AppendHeader(make([]byte, 0, bytes+64), h)
-		for _, p := range proposals {
-			entry = p.Command.AppendTo(entry)
-		}
+		entry := encodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {
 			// Raft has not taken it: surely no effect.
 			for _, p := range proposals {
@@ -105,6 +105,19 @@ func (r *Replica) proposeEntry() {
 		}
 		r.writes.pending = append(r.writes.pending, inLog{h.First, proposals})
 	}
+}
+
+// encodeEntry writes proposals in the lowest format that holds them all (L2).
+func encodeEntry(h command.Header, proposals []*Proposal, bytes int) []byte {
+	h.Boundary = proposals[0].Command.Boundary()
+	for _, p := range proposals {
+		h.Level = max(h.Level, p.Command.Level())
+	}
+	entry := command.AppendHeader(make([]byte, 0, bytes+64), h)
+	for _, p := range proposals {
+		entry = p.Command.AppendTo(entry)
+	}
+	return entry
 }
 
 // bind makes runs of committed entries.
@@ -117,10 +130,14 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	return runs
 }
 
-// lengthOfRun counts the entries of the next run: at least one.
+// lengthOfRun counts the entries of the next run: at least one. A boundary entry is
+// a run of its own (L5).
 func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 	bytes := len(entries[0].Data)
 	for n := 1; n < len(entries); n++ {
+		if isBoundary(&entries[n-1]) || isBoundary(&entries[n]) {
+			return n
+		}
 		if bytes += len(entries[n].Data); bytes > r.config.RunBytes {
 			return n
 		}
@@ -130,7 +147,7 @@ func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 
 // bindRun ties this replica's proposals to the entries that carry them.
 func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply {
-	run := Apply{Replica: r, Entries: entries, reply: reply}
+	run := Apply{Replica: r, Entries: entries, reply: reply, newest: r.config.Newest}
 	for i := range entries {
 		e := &entries[i]
 		if len(r.writes.pending) == 0 || len(e.Data) == 0 || e.Type != raftpb.EntryNormal {

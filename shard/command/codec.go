@@ -6,12 +6,14 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // The format of an entry. Integers are unsigned varints unless said otherwise
 // (encoding/binary).
 //
-//	format  u8, 1 or 2
+//	format  u8: the feature level + 1
+//	flags   u8, from format 3 on: bit 0 boundary
 //	proposer, first, time, count
 //	count commands
 //
@@ -19,19 +21,23 @@ import (
 //
 //	kind   u8
 //	flags  u8: bits 0-2 guard, bit 3 return previous,
-//	           in format 2: bits 4-5 lifetime, bit 6 session, bit 7 atomic
+//	           from format 2 on: bits 4-5 lifetime, bit 6 session, bit 7 atomic
 //	length, key
 //	Put, IncrementFloat, Append: length, value
 //	Increment: number (zigzag)         SetRange: number, length, value
 //	Expire: when (u8)                  DeleteRange: number, length, value
 //	RaiseFence: term, number           Batch: count, and as many commands
 //	IfVersion: version                 IfValue: length, value
-//	For, Until: ms
+//	For, Until: ms                     RaiseLevel: number (zigzag)
 //	session: client (u64), sequence, answered below, first sent
 //
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
-	Format = 2
+	// Format is the newest format.
+	Format = 3
+
+	firstFlagsFormat = 3
+	boundaryBit      = 0b0000_0001
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -54,7 +60,15 @@ var ErrMalformed = errors.New("malformed entry")
 
 // AppendHeader begins an entry; Count commands must follow.
 func AppendHeader(b []byte, h Header) []byte {
-	b = append(b, Format)
+	format := byte(level.Of(h.Level)) + 1
+	b = append(b, format)
+	if format >= firstFlagsFormat {
+		var flags byte
+		if h.Boundary {
+			flags |= boundaryBit
+		}
+		b = append(b, flags)
+	}
 	b = binary.AppendUvarint(b, uint64(h.Proposer))
 	b = binary.AppendUvarint(b, h.First)
 	b = binary.AppendUvarint(b, h.Time)
@@ -68,7 +82,7 @@ func (c *Command) AppendTo(b []byte) []byte {
 	switch c.Kind {
 	case Put, IncrementFloat, Append:
 		b = appendBytes(b, c.Value)
-	case Increment:
+	case Increment, RaiseLevel:
 		b = binary.AppendVarint(b, c.Number)
 	case RaiseFence:
 		b = binary.AppendUvarint(b, c.Fence.Term)
@@ -143,6 +157,7 @@ type Decoder struct {
 	rest   []byte
 	left   int
 	format byte
+	flags  byte
 	err    error
 }
 
@@ -158,10 +173,16 @@ func Decode(entry []byte) (Header, Decoder, error) {
 	case d.format == 0:
 		return Header{}, Decoder{}, fmt.Errorf("%w: format 0", ErrMalformed)
 	}
-	h := Header{Proposer: ident.PeerID(d.uvarint()), First: d.uvarint(), Time: d.uvarint()}
+	if d.format >= firstFlagsFormat {
+		d.flags = d.byte()
+	}
+	h := Header{
+		Proposer: ident.PeerID(d.uvarint()), First: d.uvarint(), Time: d.uvarint(),
+		Level: d.level(), Boundary: d.flags&boundaryBit != 0,
+	}
 	count := d.uvarint()
-	if d.err == nil && count > MaxCommands {
-		d.fail("%d commands", count)
+	if count > MaxCommands || h.Boundary && count != 1 || d.flags&^boundaryBit != 0 {
+		d.fail("%d commands with flags %#x", count, d.flags)
 	}
 	if d.err != nil {
 		return Header{}, Decoder{}, d.err
@@ -184,10 +205,14 @@ func (d *Decoder) Next(c *Command) bool {
 	if d.err == nil {
 		if err := c.Validate(); err != nil {
 			d.fail("%v", err)
+		} else if c.Level() > d.level() || c.Boundary() != (d.flags&boundaryBit != 0) {
+			d.fail("kind %d in an entry of format %d with flags %#x", c.Kind, d.format, d.flags)
 		}
 	}
 	return d.err == nil
 }
+
+func (d *Decoder) level() level.Level { return level.Of(uint16(d.format - 1)) }
 
 // command reads one command, valid or not.
 func (d *Decoder) command(c *Command) {
@@ -200,7 +225,7 @@ func (d *Decoder) command(c *Command) {
 	switch kind {
 	case Put, IncrementFloat, Append:
 		c.Value = d.bytes()
-	case Increment:
+	case Increment, RaiseLevel:
 		c.Number = d.varint()
 	case RaiseFence:
 		c.Fence = Fence{Term: d.uvarint(), Number: d.uvarint()}

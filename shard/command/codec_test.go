@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 func drawCommand(t *rapid.T) Command {
@@ -110,6 +111,7 @@ func TestWhatWasEncodedIsDecoded(t *testing.T) {
 			Proposer: ident.PeerID(rapid.Uint64().Draw(t, "proposer")),
 			First:    rapid.Uint64().Draw(t, "first"),
 			Time:     rapid.Uint64().Draw(t, "time"),
+			Level:    rapid.SampledFrom([]level.Level{level.First, level.Newest}).Draw(t, "level"),
 		}
 		var commands []Command
 		bound := 0
@@ -118,7 +120,7 @@ func TestWhatWasEncodedIsDecoded(t *testing.T) {
 			bound += commands[len(commands)-1].Size()
 		}
 		entry := encode(h, commands)
-		if head := len(AppendHeader(nil, Header{Proposer: h.Proposer, First: h.First, Time: h.Time, Count: len(commands)})); len(entry)-head > bound {
+		if head := len(AppendHeader(nil, Header{Proposer: h.Proposer, First: h.First, Time: h.Time, Count: len(commands), Level: h.Level})); len(entry)-head > bound {
 			t.Fatalf("Size promised at most %d bytes, AppendTo took %d", bound, len(entry)-head)
 		}
 		got, decoded, err := decode(entry)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Limits of one command. Clients hear of a longer one before it is proposed.
@@ -70,8 +71,10 @@ const (
 	Reap
 	// Tick does nothing: the entry is there for its time.
 	Tick
+	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
+	RaiseLevel
 
-	lastKind = Tick
+	lastKind = RaiseLevel
 )
 
 // Fence orders what placement drivers order: by the term of who gave the order,
@@ -152,8 +155,8 @@ type Session struct {
 	FirstSent uint64
 }
 
-// Command is one mutation, of one key but for Batch, DeleteRange, RaiseFence
-// and Tick.
+// Command is one mutation, of one key but for Batch, DeleteRange, RaiseFence,
+// Tick and RaiseLevel.
 type Command struct {
 	Kind           Kind
 	Atomic         bool // of a Batch
@@ -198,4 +201,9 @@ type Header struct {
 	// envelope's of the shard. Expiry is judged by it alone (RECOVERY R34).
 	Time  uint64
 	Count int
+	// Level selects the format: the highest Level of the commands. Zero is
+	// written as the first level.
+	Level level.Level
+	// Boundary marks an entry whose only command is a Boundary.
+	Boundary bool
 }

@@ -32,6 +32,8 @@ func (c *Command) checkKey() error {
 	switch c.Kind {
 	case Tick, Batch:
 		return nil
+	case RaiseLevel:
+		return c.checkRaiseLevel()
 	case RaiseFence:
 		if len(c.Key) == 0 && !c.ReturnPrevious && c.Session == (Session{}) {
 			return nil
@@ -105,7 +107,7 @@ func (c *Command) checkWrites() error {
 	bytes := 0
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		if w.Kind == Batch || w.Kind == DeleteRange || w.Kind == RaiseFence || w.Kind == Tick || w.Session != (Session{}) {
+		if w.Kind == Batch || w.Kind == DeleteRange || w.Kind == RaiseFence || w.Kind == Tick || w.Boundary() || w.Session != (Session{}) {
 			return fmt.Errorf("write %d: a batch holds writes of one key each, without sessions of their own", i)
 		}
 		if err := w.Validate(); err != nil {

@@ -95,8 +95,8 @@ func TestEndToEndEveryBinarySaysWhatItIs(t *testing.T) {
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
 		"miruvor-pd": {"etcd records format 1"},
 		"miruvor-kvnode": {
-			"RocksDB 7.", "log entries format 2", "log files format 1", "store records format 1",
-			"applied state format 2", "database format 2",
+			"RocksDB 7.", "log entries format 3", "log files format 1", "store records format 1",
+			"applied state format 3", "database format 2",
 		},
 	} {
 		out, err := exec.Command(built(t, name), "--version").CombinedOutput()

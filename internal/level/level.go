@@ -1,0 +1,40 @@
+// Package level numbers the feature levels of a cluster. A level fixes the
+// formats, commands and limits that replicas may use, so that processes of
+// different releases can run together (L1, docs/levels.md). It imports nothing
+// of the project.
+package level
+
+import (
+	"fmt"
+	"math"
+)
+
+// Level is a feature level. A number never changes its meaning.
+type Level uint16
+
+const (
+	// First is what releases without feature levels read and write.
+	First Level = 1
+	// Replicated makes the level part of a shard's state. A shard that is
+	// created at this level derives its versions from the time of its creation.
+	Replicated Level = 2
+
+	// Newest is the highest level that this build reads and writes.
+	Newest = Replicated
+)
+
+// Of reads a level from a message or a record. A process that reports none
+// supports the first (L7).
+func Of[N ~uint16 | ~uint32 | ~uint64](n N) Level {
+	return Level(min(max(uint64(n), uint64(First)), math.MaxUint16))
+}
+
+// Check returns an error with the remedy if a process, which supports levels up
+// to newest, is too old for a cluster at the level required (L10).
+func Check(process string, newest, required Level) error {
+	if newest >= required {
+		return nil
+	}
+	return fmt.Errorf("%s is too old: it supports feature level %d, and the cluster is at level %d; "+
+		"install a release whose --version shows feature level %d or higher", process, newest, required, required)
+}

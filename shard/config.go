@@ -1,0 +1,58 @@
+package shard
+
+import (
+	"math"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/miruvor/miruvor/internal/level"
+)
+
+// Config says how a group keeps time. Units are ticks.
+type Config struct {
+	ElectionTicks  int // default 10
+	HeartbeatTicks int // default 2
+	// RoundsInFlight bounds the entries of this replica that are proposed and
+	// not committed; more writes wait and share the next entry. Default 2.
+	RoundsInFlight int
+	// RunBytes bounds the entries that are applied at a time, unless there is only
+	// one. Default 128 KiB.
+	RunBytes int
+	// Clock is the wall clock in ms since 1970, by which a leader sets its time
+	// when it is elected. Elapsed counts ms and is never set: it says how time
+	// goes on from there. Default: Clock.
+	Clock, Elapsed func() uint64
+	// Latest is what the clocks of other stores allow a leader to set its shard's
+	// time to. Default: any time.
+	Latest func() uint64
+	// Newest is the highest feature level that the replica supports. Default: that
+	// of this build. Tests set a lower one to act as an earlier release (L1).
+	Newest level.Level
+	Lease  LeaseConfig
+	Log    raft.Logger
+}
+
+func (c Config) withDefaults() Config {
+	if c.ElectionTicks == 0 {
+		c.ElectionTicks = 10
+	}
+	if c.HeartbeatTicks == 0 {
+		c.HeartbeatTicks = 2
+	}
+	if c.RoundsInFlight == 0 {
+		c.RoundsInFlight = 2
+	}
+	if c.RunBytes == 0 {
+		c.RunBytes = 128 << 10
+	}
+	if c.Elapsed == nil {
+		c.Elapsed = c.Clock
+	}
+	if c.Latest == nil {
+		c.Latest = func() uint64 { return math.MaxUint64 }
+	}
+	if c.Log == nil {
+		c.Log = quiet{}
+	}
+	return c
+}

@@ -1,0 +1,49 @@
+package shard
+
+import "github.com/miruvor/miruvor/internal/level"
+
+// A version is a base plus the shard's sequence (R35). Clients keep versions
+// beyond the life of a cluster, as ETags for example, so a new cluster must
+// start above all earlier ones. The base therefore comes from the clock, in
+// microseconds: no shard sustains a million writes per second.
+const (
+	// versionOrigin is the version at 1970. It puts versions above those of the
+	// first 22 generations of level 1, and keeps them below 2^53 until the year
+	// 2112, so that they are exact as JSON numbers.
+	versionOrigin = 1 << 52
+	// minGenerationGap is the least by which a recovery raises the base. Writes
+	// that the recovery lost keep their versions to themselves even if the clock
+	// of the placement driver went back, unless there are more of them than this.
+	minGenerationGap = 1 << 26
+)
+
+// NewState is the state of a shard that starts empty at a level, at a time in ms
+// since 1970.
+func NewState(generation uint32, l level.Level, atMs uint64) State {
+	s := State{Generation: generation, Level: l}
+	if l >= level.Replicated {
+		s.VersionBase = versionAt(atMs)
+	}
+	return s
+}
+
+// InGeneration is the state from which a later generation, formed at a time in
+// ms since 1970, continues s.
+func (s State) InGeneration(generation uint32, atMs uint64) State {
+	if s.VersionBase != 0 {
+		least := s.VersionBase + uint64(generation-s.Generation)*minGenerationGap
+		s.VersionBase = max(least, versionAt(atMs)-s.Sequence)
+	}
+	s.Generation, s.Epoch = generation, Epoch{}
+	return s
+}
+
+// Version is that of the newest write.
+func (s *State) Version() uint64 {
+	if s.VersionBase == 0 {
+		return uint64(s.Generation)<<48 | s.Sequence
+	}
+	return s.VersionBase + s.Sequence
+}
+
+func versionAt(ms uint64) uint64 { return versionOrigin + ms*1000 }
