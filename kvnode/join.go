@@ -8,6 +8,7 @@ import (
 	"runtime"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/store"
@@ -73,6 +74,7 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 		DirectoryId: n.local.Identity.DirectoryId,
 		Boot:        n.local.Boot.Boot, Nonce: n.local.Boot.Nonce,
 		Addr: n.Addr(), MetricsAddr: n.MetricsAddr(), Labels: n.config.Labels,
+		NewestLevel: uint32(level.Newest),
 	}
 }
 
@@ -122,7 +124,7 @@ func (n *Node) openStore() error {
 		Cluster: ident.ClusterID(id.Cluster), Store: ident.StoreID(id.Store), Boot: ident.Boot(n.local.Boot.Boot),
 		Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: n.logDir,
-		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots,
+		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
 		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.suspect(),
 		Leases: n.local.Leases(), SleepAfter: n.sleepAfter(),
 		Workers: n.workers(), Readers: n.config.Readers, RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
@@ -155,7 +157,9 @@ func (n *Node) openTransport() error {
 	n.transport, err = transport.New(transport.Config{
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
 		Life: transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
-		Host: host{n}, Known: known, Credentials: creds, Log: n.config.Log, Metrics: n.config.Metrics,
+		// The store is open before the first handshake.
+		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
+		Host:         host{n}, Known: known, Credentials: creds, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	return err
 }
@@ -202,7 +206,11 @@ func (h host) Remember(id ident.StoreID, life transport.Life) error {
 // this directory proves that this process runs on an old copy of it.
 func (h host) Answered(id ident.StoreID, err error) {
 	var refused *transport.Refused
-	if errors.As(err, &refused) && stale(refused.Reason) {
+	switch {
+	case !errors.As(err, &refused):
+	case refused.Reason == peerpb.Refusal_REFUSAL_TOO_OLD:
+		h.fail(fmt.Errorf("refused by store %v: %w", id, err))
+	case stale(refused.Reason):
 		h.fail(fmt.Errorf("store %v has met another process with this store's identity: %w; "+
 			"this data directory is a copy or was restored: stop one of the two, and start the other on its own directory", id, err))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -99,6 +100,7 @@ func (r *reporter) obey(o *pdpb.Orders) {
 		r.node.config.Log.Warn("a placement driver that does not lead any more gives orders; they are not obeyed", "term", o.Term)
 		return
 	}
+	r.node.store.NoteClusterLevel(level.Of(o.Level))
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
@@ -161,7 +162,7 @@ func (r *Router) learned(t *routes.Table) {
 // attach keeps this router listed for clients that ask who serves.
 func (r *Router) attach(ctx context.Context) error {
 	self := &pdpb.RouterReport{
-		GrpcAddr: r.config.Advertise, MetricsAddr: r.MetricsAddr(),
+		GrpcAddr: r.config.Advertise, MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
 	}
 	if self.GrpcAddr == "" {

@@ -14,7 +14,11 @@ func TestEveryRuleThatACommentNamesIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range References(Numbers(string(page)))(house) {
+	levels, err := os.ReadFile("../../docs/levels.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range References(Numbers(string(page) + string(levels)))(house) {
 		t.Error(v)
 	}
 }

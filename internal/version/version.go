@@ -1,5 +1,5 @@
 // Package version says what a binary is: its release, its commit and the
-// formats that it writes. It knows no other package; each binary names its own
+// formats that it writes. Each binary names its own
 // formats when it asks.
 package version
 
@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Set by the linker (see the Makefile), never by the program.
@@ -81,7 +83,7 @@ func fromSettings(settings []debug.BuildSetting) string {
 	return revision
 }
 
-// String is what --version prints: one line for the build, one per format.
+// String is what --version prints: the build, each format and the newest feature level.
 func String(binary string, formats ...Format) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s (commit %s, %s, %s/%s)",
@@ -89,5 +91,6 @@ func String(binary string, formats ...Format) string {
 	for _, f := range formats {
 		fmt.Fprintf(&b, "\n  %s format %d", f.Name, f.Version)
 	}
+	fmt.Fprintf(&b, "\n  feature level %d", level.Newest)
 	return b.String()
 }

@@ -9,8 +9,8 @@ import (
 func TestStringNamesTheBuildAndEachFormat(t *testing.T) {
 	got := String("miruvor-x", Format{"segment", 2}, Format{"envelope", 1})
 	lines := strings.Split(got, "\n")
-	if len(lines) != 3 {
-		t.Fatalf("want one line for the build and one per format, got %q", got)
+	if len(lines) != 4 || !strings.HasPrefix(lines[3], "  feature level ") {
+		t.Fatalf("want one line for the build, one per format and the level, got %q", got)
 	}
 	if !strings.HasPrefix(lines[0], "miruvor-x "+Release()+" (commit ") {
 		t.Errorf("first line %q does not name binary and release", lines[0])

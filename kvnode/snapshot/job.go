@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -23,6 +24,8 @@ type Header struct {
 	Bytes uint64
 	// Wanted says that To has not acted yet and begins with the state.
 	Wanted bool
+	// Level is the feature level of the state (L6).
+	Level level.Level
 }
 
 // Job is a state to send. Who carries it releases the view and calls Done, once.
@@ -49,7 +52,7 @@ func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
 	}
 	return &peerpb.SnapshotHeader{
 		Shard: uint64(h.Shard), Generation: h.Generation, From: uint64(h.From), To: uint64(h.To),
-		Message: message, Bytes: h.Bytes, Wanted: h.Wanted,
+		Message: message, Bytes: h.Bytes, Wanted: h.Wanted, Level: uint32(h.Level),
 	}, nil
 }
 
@@ -58,7 +61,7 @@ func readHeader(from ident.StoreID, w *peerpb.SnapshotHeader) (Header, error) {
 	h := Header{
 		Shard: ident.ShardID(w.GetShard()), Generation: w.GetGeneration(),
 		From: ident.PeerID(w.GetFrom()), To: ident.PeerID(w.GetTo()), Bytes: w.GetBytes(),
-		Wanted: w.GetWanted(),
+		Wanted: w.GetWanted(), Level: level.Of(w.GetLevel()),
 	}
 	m := &h.Message
 	if err := m.Unmarshal(w.GetMessage()); err != nil {

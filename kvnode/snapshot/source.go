@@ -69,6 +69,7 @@ func (s *Source) describe() error {
 	m.Snapshot = &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
 		Index: state.Applied.Index, Term: state.Applied.Term, ConfState: conf.ConfState,
 	}}
+	s.header.Level = state.Level
 	return nil
 }
 

@@ -45,12 +45,11 @@ func (s *Store) adopt(d *dormant, promised *metapb.Shard) {
 		}
 		return
 	}
-	state, conf := d.state, configuration(f)
-	state.Generation, state.Epoch = f.Generation, shard.Epoch{}
+	state, conf := d.state.InGeneration(f.Generation, f.AtMs), configuration(f)
 	// What orders can no longer undo outlives the generation.
 	conf.Fence, conf.Departed = d.conf.Fence, d.conf.Departed
 	if f.BaseIndex == 0 { // nobody had begun any generation
-		state.Applied = firstBase(f.Generation)
+		state = emptyState(promised)
 		conf.Index = state.Applied.Index
 	}
 	begin := s.beginning(d, promised, conf)

@@ -110,6 +110,9 @@ func (a *applier) lengthOfBatch(jobs []job) int {
 		if jobs[n].alone() || n > 0 && bytes > a.batchBytes {
 			return n
 		}
+		if jobs[n].run.Boundary() {
+			return n + 1 // L5
+		}
 	}
 	return len(jobs)
 }

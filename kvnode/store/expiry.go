@@ -32,6 +32,7 @@ func (h *hosted) publish(s shard.State, nextDue uint64) {
 	h.appliedIndex.Store(s.Applied.Index)
 	h.time.Store(s.Time)
 	h.nextDue.Store(nextDue)
+	h.level.raise(s.Level)
 }
 
 // untimely stands for what was found by a read that met a record whose expiry is

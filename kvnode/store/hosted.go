@@ -32,6 +32,7 @@ type hosted struct {
 	unapplied []job // committed, on their way to the applier
 	place     place
 	reaping   bool // the removal of what has expired is under way
+	raising   bool // a RaiseLevel command is proposed
 	// yields is the tick from which on its leadership is offered, while the clock
 	// is astray.
 	yields uint64
@@ -43,6 +44,7 @@ type hosted struct {
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
 	nextDue      atomic.Uint64 // no record expires before
+	level        risingLevel
 	// inFlight are the bytes of its requests that are not answered.
 	inFlight atomic.Int64
 	// served counts the requests that it took on.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -138,12 +139,17 @@ func (s *Store) formFirst(id ident.ShardID, row *localpb.Replica, promised *meta
 	}
 	catalogue := proto.CloneOf(row)
 	catalogue.Shard, catalogue.State = proto.CloneOf(promised), localpb.ReplicaState_REPLICA_STATE_RUNNING
-	base := firstBase(promised.Generation)
-	conf.Index = base.Index
-	s.beginForming(&founding{
-		row: catalogue.Shard, catalogue: catalogue, conf: conf, anew: true,
-		state: shard.State{Generation: promised.Generation, Applied: base},
-	})
+	state := emptyState(promised)
+	conf.Index = state.Applied.Index
+	s.beginForming(&founding{row: catalogue.Shard, catalogue: catalogue, conf: conf, anew: true, state: state})
+}
+
+// emptyState is the state of a generation that starts without data (L14).
+func emptyState(promised *metapb.Shard) shard.State {
+	f := promised.GetFormation()
+	state := shard.NewState(promised.Generation, level.Of(f.GetLevel()), f.GetAtMs())
+	state.Applied = firstBase(promised.Generation)
+	return state
 }
 
 // firstBase is where a shard begins: behind an entry that never was, which
@@ -273,6 +279,8 @@ func (e *founded) abandon() {
 
 // enlist takes a replica among those that the worker drives.
 func (w *worker) enlist(h *hosted) {
+	h.level.raise(h.machine.State().Level)
+	w.store.NoteClusterLevel(h.level.load())
 	w.replicas[h.shard] = h
 	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *hosted, id ident.ShardID) int {
 		return cmp.Compare(h.shard, id)

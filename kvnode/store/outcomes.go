@@ -13,7 +13,7 @@ const maxPreviousBytes = 8 << 20
 // answerOf says what came of a command.
 func answerOf(r *Request, c *command.Command, out *shard.Outcome) *kvpb.Response {
 	switch {
-	case out.Refusal == shard.Forgotten, out.Refusal == shard.Crowded:
+	case out.Refusal == shard.Forgotten, out.Refusal == shard.Crowded, out.Refusal == shard.AboveLevel:
 	case c.Kind == command.Batch:
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: batchAnswer(r, c, out)}}
 	case c.Kind == command.DeleteRange:
@@ -140,6 +140,8 @@ func refusal(r *Request, why shard.Refusal) *kvpb.ErrorDetail {
 		return d
 	case shard.TooMuch:
 		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the values that the batch makes would exceed %d bytes", command.MaxMade)
+	case shard.AboveLevel:
+		return aboveLevel(r.hosted, r.proposal.Command.Level())
 	case shard.Crowded:
 		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "those who wrote at the same time made values of %d MiB: send it again", command.MaxMade>>20)
 	}

@@ -55,7 +55,7 @@ func (h *hosted) report() *pdpb.ReplicaReport {
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()
 	}
-	r.Peers = peers(&st.Conf)
+	r.Peers, r.Level = peers(&st.Conf), uint32(h.level.load())
 	switch {
 	case st.Removed:
 		r.State, r.Retired = pdpb.ReplicaState_REPLICA_STATE_REMOVED, st.Retired

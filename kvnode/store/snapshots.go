@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -124,6 +125,9 @@ type reception struct {
 // Receive opens a stage for a state that another store sends, if a replica
 // here is behind it.
 func (s *Store) Receive(h snapshot.Header) (snapshot.Reception, error) {
+	if err := level.Check("store "+s.config.Store.String(), s.config.Raft.Newest, h.Level); err != nil {
+		return nil, err
+	}
 	r := &reception{store: s, header: h}
 	if err := s.beginReceiving(r); err != nil {
 		return nil, err

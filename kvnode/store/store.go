@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -49,6 +50,9 @@ type Config struct {
 	// what it promises. It must end the process.
 	Fault func(error)
 
+	// PeerLevel returns the newest feature level that another store has reported
+	// to this process, zero if none. Nil: shards keep their levels.
+	PeerLevel func(ident.StoreID) level.Level
 	// Workers drive replicas: default half the cores, at least 1.
 	Workers int
 	// Readers serve reads: default the number of cores, at least 16, for they may
@@ -123,6 +127,7 @@ func (c Config) withDefaults() Config {
 	fill(&c.Raft.RunBytes, c.TurnBytes/2)
 	fill(&c.SleepAfter, sleepAfter)
 	fill(&c.Raft.ElectionTicks, 10)
+	fill(&c.Raft.Newest, level.Newest)
 	fill(&c.SyncEvery, 200*time.Millisecond)
 	fill(&c.MaxInFlightBytes, 256<<20)
 	fill(&c.MaxShardBytes, 64<<20)
@@ -144,7 +149,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func fill[N int | int64 | time.Duration](field *N, otherwise N) {
+func fill[N int | int64 | time.Duration | level.Level](field *N, otherwise N) {
 	if *field == 0 {
 		*field = otherwise
 	}
@@ -188,6 +193,7 @@ type Store struct {
 	syncedRuns   uint64
 	stalledTicks atomic.Int64 // for how long the engine has held writes back
 	diskLow      atomic.Bool
+	clusterLevel risingLevel
 	// hurry asks the syncer not to wait, departed tells of progress with that.
 	hurry, departed bell
 	// change is told whenever the list of replicas changed.

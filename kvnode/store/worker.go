@@ -112,6 +112,7 @@ func (w *worker) tick() {
 	w.checkLogs()
 	w.passTime()
 	w.askForStates()
+	w.raiseLevels()
 }
 
 // checkTicks is how often a worker looks after its files.
@@ -204,7 +205,10 @@ func (w *worker) admit(h *hosted, r *Request, now uint64) *kvpb.ErrorDetail {
 	if d := h.checkStamp(r); d != nil {
 		return d
 	}
-	return r.prepare()
+	if d := r.prepare(); d != nil {
+		return d
+	}
+	return h.checkLevel(&r.proposal.Command)
 }
 
 // crowded refuses what would wait too long, before it is in any log.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // MaxFrameBytes is the greatest frame that a stream accepts. A single message
@@ -39,6 +40,12 @@ type Config struct {
 	// Known is what former lives of this store remembered of the others, see
 	// Host.Remember.
 	Known map[ident.StoreID]Life
+
+	// Newest is the highest feature level that this store reports: level.Newest.
+	Newest level.Level
+	// ClusterLevel returns the level that other stores must support (L10).
+	// Nil accepts all stores.
+	ClusterLevel func() level.Level
 
 	// QueueMessages and QueueBytes bound what waits for one store: 8192 and
 	// 32 MiB. More is dropped.
@@ -70,6 +77,10 @@ func (c Config) withDefaults() Config {
 	positive(&c.ReconnectMin, 50*time.Millisecond)
 	positive(&c.ReconnectMax, 2*time.Second)
 	positive(&c.HandshakeTimeout, 5*time.Second)
+	positive(&c.Newest, level.Newest)
+	if c.ClusterLevel == nil {
+		c.ClusterLevel = func() level.Level { return level.First }
+	}
 	if c.Credentials == nil {
 		c.Credentials = insecure.NewCredentials()
 	}
@@ -79,7 +90,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func positive[N int | time.Duration](field *N, otherwise N) {
+func positive[N int | time.Duration | level.Level](field *N, otherwise N) {
 	if *field == 0 {
 		*field = otherwise
 	}

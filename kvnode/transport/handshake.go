@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -60,13 +61,13 @@ func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	return &peerpb.Hello{
 		Format: format, Cluster: uint64(c.Cluster),
 		Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce,
-		ToStore: uint64(to),
+		ToStore: uint64(to), NewestLevel: uint32(c.Newest),
 	}
 }
 
 // welcome answers a hello.
 func (c *Config) welcome() *peerpb.Welcome {
-	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce}
+	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, NewestLevel: uint32(c.Newest)}
 }
 
 // judge says whether this store may listen to the sender of h, as far as h
@@ -87,15 +88,29 @@ func (c *Config) judge(h *peerpb.Hello) error {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
 			"two processes call themselves store %d: the data directory was copied", from)
 	}
+	if err := c.checkLevel(from, h.GetNewestLevel()); err != nil {
+		return err
+	}
 	return validLife(from, lifeOf(h.GetBoot(), h.GetNonce()))
 }
 
 // judgeWelcome says whether the store that answered is the one that was meant.
-func judgeWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
+func (c *Config) judgeWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
 	if ident.StoreID(w.GetStore()) != meant {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE, "store %d answers where store %d should be", w.GetStore(), meant)
 	}
+	if err := c.checkLevel(meant, w.GetNewestLevel()); err != nil {
+		return err
+	}
 	return validLife(meant, lifeOf(w.GetBoot(), w.GetNonce()))
+}
+
+// checkLevel refuses a store that could not read what this one sends (L10).
+func (c *Config) checkLevel(store ident.StoreID, newest uint32) error {
+	if err := level.Check("store "+store.String(), level.Of(newest), c.ClusterLevel()); err != nil {
+		return refuse(peerpb.Refusal_REFUSAL_TOO_OLD, "%v", err)
+	}
+	return nil
 }
 
 func validLife(store ident.StoreID, l Life) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // sender keeps a stream to one store at one address open and empties the queue
@@ -71,10 +72,10 @@ func (s *sender) run() {
 
 // found publishes that the store welcomed this one. The session undoes the
 // count of connected stores when it ends.
-func (s *sender) found(life Life) {
+func (s *sender) found(life Life, newest level.Level) {
 	t := s.transport
 	t.mu.Lock()
-	t.accepted[s.store] = life
+	t.accepted[s.store] = acceptance{life, newest}
 	t.mu.Unlock()
 	s.seen.Store(&Peer{Store: s.store, Address: s.address, Connected: true, Since: time.Now()})
 	t.meter.sessions.Inc()

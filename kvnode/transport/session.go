@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/hop"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -66,14 +67,14 @@ func (s *sender) introduce(ctx context.Context, cancel context.CancelFunc) (stre
 	if err != nil {
 		return nil, err
 	}
-	if err := judgeWelcome(welcome, s.store); err != nil {
+	if err := t.config.judgeWelcome(welcome, s.store); err != nil {
 		return nil, err
 	}
 	life := lifeOf(welcome.GetBoot(), welcome.GetNonce())
 	if err := t.lives.admit(ctx, s.store, life); err != nil {
 		return nil, err
 	}
-	s.found(life)
+	s.found(life, level.Of(welcome.GetNewestLevel()))
 	return stream, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -72,9 +73,9 @@ type Transport struct {
 	senders atomic.Pointer[map[ident.StoreID]*sender]
 
 	mu        sync.Mutex
-	accepted  map[ident.StoreID]Life      // who welcomed this life, and which life of it did
-	inbound   map[ident.StoreID]*incoming // the newest stream of each store, perhaps ended
-	refusals  map[ident.StoreID]string    // the last one logged, of each store
+	accepted  map[ident.StoreID]acceptance // the latest welcome of each store
+	inbound   map[ident.StoreID]*incoming  // the newest stream of each store, perhaps ended
+	refusals  map[ident.StoreID]string     // the last one logged, of each store
 	closed    bool
 	closing   chan struct{}
 	goroutine sync.WaitGroup // of the senders and readers
@@ -90,7 +91,7 @@ func New(c Config) (*Transport, error) {
 		config:   c,
 		meter:    newMeter(c.Metrics),
 		lives:    newLives(c.Known, c.Host.Remember),
-		accepted: map[ident.StoreID]Life{},
+		accepted: map[ident.StoreID]acceptance{},
 		inbound:  map[ident.StoreID]*incoming{},
 		refusals: map[ident.StoreID]string{},
 		closing:  make(chan struct{}),
@@ -154,8 +155,22 @@ func (t *Transport) Send(store ident.StoreID, envelopes []Envelope) (dropped int
 func (t *Transport) Handshaken(store ident.StoreID) (Life, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	life, ok := t.accepted[store]
-	return life, ok
+	a, ok := t.accepted[store]
+	return a.life, ok
+}
+
+// PeerLevel is the newest feature level of a store as of its latest welcome,
+// zero if it has sent none to this process (L9).
+func (t *Transport) PeerLevel(store ident.StoreID) level.Level {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.accepted[store].newest
+}
+
+// acceptance is what a store reported in its welcome.
+type acceptance struct {
+	life   Life
+	newest level.Level
 }
 
 // Peer is what the transport sees of another store.

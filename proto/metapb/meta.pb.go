@@ -657,8 +657,11 @@ type Formation struct {
 	// What acknowledged writes may be missing from the base, in words; empty:
 	// none can be.
 	Loss string `protobuf:"bytes,6,opt,name=loss,proto3" json:"loss,omitempty"`
-	// Wall clock of the placement driver, for people.
-	AtMs          uint64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Wall clock of the placement driver. Versions derive from it from level 2 on.
+	AtMs uint64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The feature level of a generation that starts empty. Unset at level 1, whose
+	// placement drivers reject records with unknown fields.
+	Level         uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +741,13 @@ func (x *Formation) GetLoss() string {
 func (x *Formation) GetAtMs() uint64 {
 	if x != nil {
 		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Formation) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -1096,7 +1106,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\a_weight\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\xd9\x01\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xef\x01\n" +
 	"\tFormation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -1107,7 +1117,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\tbase_term\x18\x04 \x01(\x04R\bbaseTerm\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\x04R\x06source\x12\x12\n" +
 	"\x04loss\x18\x06 \x01(\tR\x04loss\x12\x13\n" +
-	"\x05at_ms\x18\a \x01(\x04R\x04atMs\"\x89\x01\n" +
+	"\x05at_ms\x18\a \x01(\x04R\x04atMs\x12\x14\n" +
+	"\x05level\x18\x1e \x01(\rR\x05level\"\x89\x01\n" +
 	"\x04Seal\x120\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1a.miruvor.meta.v1.SealStateR\x05state\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x125\n" +

@@ -2002,6 +2002,78 @@ func (x *Steering) GetWishes() []*Wish {
 	return nil
 }
 
+type RaiseLevelRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaiseLevelRequest) Reset() {
+	*x = RaiseLevelRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaiseLevelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaiseLevelRequest) ProtoMessage() {}
+
+func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
+func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{30}
+}
+
+type RaiseLevelResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaiseLevelResponse) Reset() {
+	*x = RaiseLevelResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaiseLevelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaiseLevelResponse) ProtoMessage() {}
+
+func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
+func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{31}
+}
+
 var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
@@ -2148,7 +2220,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vPausedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\xa6\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x13\n" +
+	"\x11RaiseLevelRequest\"\x14\n" +
+	"\x12RaiseLevelResponse*\xa6\x01\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +
@@ -2161,7 +2235,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xe1\x06\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xb4\a\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -2173,7 +2247,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x0eSteerScheduler\x12$.miruvor.pd.v1.SteerSchedulerRequest\x1a%.miruvor.pd.v1.SteerSchedulerResponse\x12<\n" +
 	"\x03Why\x12\x19.miruvor.pd.v1.WhyRequest\x1a\x1a.miruvor.pd.v1.WhyResponse\x12N\n" +
 	"\tGetConfig\x12\x1f.miruvor.pd.v1.GetConfigRequest\x1a .miruvor.pd.v1.GetConfigResponse\x12N\n" +
-	"\tSetConfig\x12\x1f.miruvor.pd.v1.SetConfigRequest\x1a .miruvor.pd.v1.SetConfigResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
+	"\tSetConfig\x12\x1f.miruvor.pd.v1.SetConfigRequest\x1a .miruvor.pd.v1.SetConfigResponse\x12Q\n" +
+	"\n" +
+	"RaiseLevel\x12 .miruvor.pd.v1.RaiseLevelRequest\x1a!.miruvor.pd.v1.RaiseLevelResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
 	file_pdpb_admin_proto_rawDescOnce sync.Once
@@ -2188,7 +2264,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),               // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),               // 1: miruvor.pd.v1.ShardAction
@@ -2222,13 +2298,15 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*SetConfigRequest)(nil),       // 29: miruvor.pd.v1.SetConfigRequest
 	(*SetConfigResponse)(nil),      // 30: miruvor.pd.v1.SetConfigResponse
 	(*Steering)(nil),               // 31: miruvor.pd.v1.Steering
-	nil,                            // 32: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                            // 33: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                            // 34: miruvor.pd.v1.Steering.PausedEntry
+	(*RaiseLevelRequest)(nil),      // 32: miruvor.pd.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),     // 33: miruvor.pd.v1.RaiseLevelResponse
+	nil,                            // 34: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                            // 35: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                            // 36: miruvor.pd.v1.Steering.PausedEntry
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	32, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	34, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	10, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	29, // 4: miruvor.pd.v1.PlanBalanceRequest.supposed:type_name -> miruvor.pd.v1.SetConfigRequest
@@ -2244,8 +2322,8 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	24, // 14: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	25, // 15: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	28, // 16: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	33, // 17: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	34, // 18: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	35, // 17: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	36, // 18: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	13, // 19: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
 	2,  // 20: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
 	4,  // 21: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
@@ -2257,18 +2335,20 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	22, // 27: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
 	26, // 28: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
 	29, // 29: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	3,  // 30: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 31: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 32: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	12, // 33: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	16, // 34: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	18, // 35: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	21, // 36: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	23, // 37: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	27, // 38: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	30, // 39: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	30, // [30:40] is the sub-list for method output_type
-	20, // [20:30] is the sub-list for method input_type
+	32, // 30: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	3,  // 31: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 32: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 33: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	12, // 34: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	16, // 35: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	18, // 36: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	21, // 37: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	23, // 38: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	27, // 39: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	30, // 40: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	33, // 41: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	31, // [31:42] is the sub-list for method output_type
+	20, // [20:31] is the sub-list for method input_type
 	20, // [20:20] is the sub-list for extension type_name
 	20, // [20:20] is the sub-list for extension extendee
 	0,  // [0:20] is the sub-list for field type_name
@@ -2285,7 +2365,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

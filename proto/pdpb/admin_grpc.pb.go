@@ -31,6 +31,7 @@ const (
 	Placement_Why_FullMethodName            = "/miruvor.pd.v1.Placement/Why"
 	Placement_GetConfig_FullMethodName      = "/miruvor.pd.v1.Placement/GetConfig"
 	Placement_SetConfig_FullMethodName      = "/miruvor.pd.v1.Placement/SetConfig"
+	Placement_RaiseLevel_FullMethodName     = "/miruvor.pd.v1.Placement/RaiseLevel"
 )
 
 // PlacementClient is the client API for Placement service.
@@ -57,6 +58,9 @@ type PlacementClient interface {
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
 	GetConfig(ctx context.Context, in *GetConfigRequest, opts ...grpc.CallOption) (*GetConfigResponse, error)
 	SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigResponse, error)
+	// Raise the cluster's feature level without the waiting time. Refused while a
+	// process blocks it; no effect at the newest level.
+	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
 }
 
 type placementClient struct {
@@ -167,6 +171,16 @@ func (c *placementClient) SetConfig(ctx context.Context, in *SetConfigRequest, o
 	return out, nil
 }
 
+func (c *placementClient) RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RaiseLevelResponse)
+	err := c.cc.Invoke(ctx, Placement_RaiseLevel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PlacementServer is the server API for Placement service.
 // All implementations must embed UnimplementedPlacementServer
 // for forward compatibility.
@@ -191,6 +205,9 @@ type PlacementServer interface {
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
 	GetConfig(context.Context, *GetConfigRequest) (*GetConfigResponse, error)
 	SetConfig(context.Context, *SetConfigRequest) (*SetConfigResponse, error)
+	// Raise the cluster's feature level without the waiting time. Refused while a
+	// process blocks it; no effect at the newest level.
+	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
 	mustEmbedUnimplementedPlacementServer()
 }
 
@@ -230,6 +247,9 @@ func (UnimplementedPlacementServer) GetConfig(context.Context, *GetConfigRequest
 }
 func (UnimplementedPlacementServer) SetConfig(context.Context, *SetConfigRequest) (*SetConfigResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetConfig not implemented")
+}
+func (UnimplementedPlacementServer) RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RaiseLevel not implemented")
 }
 func (UnimplementedPlacementServer) mustEmbedUnimplementedPlacementServer() {}
 func (UnimplementedPlacementServer) testEmbeddedByValue()                   {}
@@ -432,6 +452,24 @@ func _Placement_SetConfig_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_RaiseLevel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RaiseLevelRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).RaiseLevel(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_RaiseLevel_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).RaiseLevel(ctx, req.(*RaiseLevelRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Placement_ServiceDesc is the grpc.ServiceDesc for Placement service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -478,6 +516,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetConfig",
 			Handler:    _Placement_SetConfig_Handler,
+		},
+		{
+			MethodName: "RaiseLevel",
+			Handler:    _Placement_RaiseLevel_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -436,13 +436,15 @@ type RegisterRequest struct {
 	// Zero if the directory has never belonged to a cluster.
 	Cluster uint64 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// Zero if the directory has no id yet.
-	Store         uint64            `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`
-	DirectoryId   string            `protobuf:"bytes,3,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
-	Boot          uint64            `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`
-	Nonce         uint64            `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Addr          string            `protobuf:"bytes,6,opt,name=addr,proto3" json:"addr,omitempty"`
-	MetricsAddr   string            `protobuf:"bytes,7,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
-	Labels        map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Store       uint64            `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`
+	DirectoryId string            `protobuf:"bytes,3,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
+	Boot        uint64            `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`
+	Nonce       uint64            `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Addr        string            `protobuf:"bytes,6,opt,name=addr,proto3" json:"addr,omitempty"`
+	MetricsAddr string            `protobuf:"bytes,7,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
+	Labels      map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The highest feature level that the store supports; unset means 1.
+	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -531,6 +533,13 @@ func (x *RegisterRequest) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *RegisterRequest) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
 }
 
 type RegisterResponse struct {
@@ -645,8 +654,10 @@ type ReplicaReport struct {
 	// peer is the name under which it may act in a later generation.
 	Sealed *SealReport `protobuf:"bytes,35,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	// From a leader: requests that it has served since its process began.
-	ReadsServed   uint64 `protobuf:"varint,60,opt,name=reads_served,json=readsServed,proto3" json:"reads_served,omitempty"`
-	WritesServed  uint64 `protobuf:"varint,61,opt,name=writes_served,json=writesServed,proto3" json:"writes_served,omitempty"`
+	ReadsServed  uint64 `protobuf:"varint,60,opt,name=reads_served,json=readsServed,proto3" json:"reads_served,omitempty"`
+	WritesServed uint64 `protobuf:"varint,61,opt,name=writes_served,json=writesServed,proto3" json:"writes_served,omitempty"`
+	// The feature level of the applied state; unset means 1.
+	Level         uint32 `protobuf:"varint,38,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -866,6 +877,13 @@ func (x *ReplicaReport) GetReadsServed() uint64 {
 func (x *ReplicaReport) GetWritesServed() uint64 {
 	if x != nil {
 		return x.WritesServed
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -1383,7 +1401,9 @@ type Orders struct {
 	Stores        []*metapb.Store `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
 	// Of the driver that gives them. A store obeys none of a lesser term than it
 	// has heard: what such a driver believes may be long over.
-	Term          uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	// The cluster's feature level; unset means 1.
+	Level         uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1442,6 +1462,13 @@ func (x *Orders) GetStores() []*metapb.Store {
 func (x *Orders) GetTerm() uint64 {
 	if x != nil {
 		return x.Term
+	}
+	return 0
+}
+
+func (x *Orders) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -2465,11 +2492,13 @@ func (x *RouteUpdate) GetRouters() []*RouterReport {
 }
 
 type RouterReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	GrpcAddr      string                 `protobuf:"bytes,1,opt,name=grpc_addr,json=grpcAddr,proto3" json:"grpc_addr,omitempty"`
-	RedisAddr     string                 `protobuf:"bytes,2,opt,name=redis_addr,json=redisAddr,proto3" json:"redis_addr,omitempty"`
-	HttpAddr      string                 `protobuf:"bytes,3,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
-	MetricsAddr   string                 `protobuf:"bytes,4,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	GrpcAddr    string                 `protobuf:"bytes,1,opt,name=grpc_addr,json=grpcAddr,proto3" json:"grpc_addr,omitempty"`
+	RedisAddr   string                 `protobuf:"bytes,2,opt,name=redis_addr,json=redisAddr,proto3" json:"redis_addr,omitempty"`
+	HttpAddr    string                 `protobuf:"bytes,3,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
+	MetricsAddr string                 `protobuf:"bytes,4,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
+	// The highest feature level that the router supports; unset means 1.
+	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2530,6 +2559,13 @@ func (x *RouterReport) GetMetricsAddr() string {
 		return x.MetricsAddr
 	}
 	return ""
+}
+
+func (x *RouterReport) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
 }
 
 type RouterAck struct {
@@ -2629,8 +2665,10 @@ type ClusterStatusResponse struct {
 	StoresReported uint32 `protobuf:"varint,14,opt,name=stores_reported,json=storesReported,proto3" json:"stores_reported,omitempty"`
 	// How many replicas each shard shall have by now.
 	ReplicasWanted uint32 `protobuf:"varint,15,opt,name=replicas_wanted,json=replicasWanted,proto3" json:"replicas_wanted,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Unset if the placement driver supports level 1 only.
+	Level         *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -2766,6 +2804,13 @@ func (x *ClusterStatusResponse) GetReplicasWanted() uint32 {
 		return x.ReplicasWanted
 	}
 	return 0
+}
+
+func (x *ClusterStatusResponse) GetLevel() *LevelStatus {
+	if x != nil {
+		return x.Level
+	}
+	return nil
 }
 
 type Finding struct {
@@ -3381,6 +3426,87 @@ func (x *RecoverShardResponse) GetCommitted() bool {
 	return false
 }
 
+// LevelStatus describes the cluster's feature level.
+type LevelStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	// The highest level that the leading placement driver supports.
+	NewestLevel uint32 `protobuf:"varint,2,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	// Why the level cannot be raised, one finding per process.
+	Blockers []*Finding `protobuf:"bytes,3,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	// What remains of the waiting time, if nothing blocks the raise.
+	RaiseInMs uint64 `protobuf:"varint,4,opt,name=raise_in_ms,json=raiseInMs,proto3" json:"raise_in_ms,omitempty"`
+	// Shards that have not reached the cluster's level.
+	ShardsBehind  uint32 `protobuf:"varint,5,opt,name=shards_behind,json=shardsBehind,proto3" json:"shards_behind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LevelStatus) Reset() {
+	*x = LevelStatus{}
+	mi := &file_pdpb_pd_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LevelStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LevelStatus) ProtoMessage() {}
+
+func (x *LevelStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
+func (*LevelStatus) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *LevelStatus) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *LevelStatus) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
+}
+
+func (x *LevelStatus) GetBlockers() []*Finding {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+func (x *LevelStatus) GetRaiseInMs() uint64 {
+	if x != nil {
+		return x.RaiseInMs
+	}
+	return 0
+}
+
+func (x *LevelStatus) GetShardsBehind() uint32 {
+	if x != nil {
+		return x.ShardsBehind
+	}
+	return 0
+}
+
 var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
@@ -3405,7 +3531,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12,\n" +
-	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xc4\x02\n" +
+	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xe7\x02\n" +
 	"\x0fRegisterRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12!\n" +
@@ -3414,7 +3540,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04addr\x18\x06 \x01(\tR\x04addr\x12!\n" +
 	"\fmetrics_addr\x18\a \x01(\tR\vmetricsAddr\x12B\n" +
-	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xae\x01\n" +
@@ -3422,7 +3549,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12:\n" +
 	"\bsettings\x18\x03 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12.\n" +
-	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xbf\a\n" +
+	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xd5\a\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -3452,7 +3579,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\aretired\x18$ \x01(\bR\aretired\x121\n" +
 	"\x06sealed\x18# \x01(\v2\x19.miruvor.pd.v1.SealReportR\x06sealed\x12!\n" +
 	"\freads_served\x18< \x01(\x04R\vreadsServed\x12#\n" +
-	"\rwrites_served\x18= \x01(\x04R\fwritesServed\"T\n" +
+	"\rwrites_served\x18= \x01(\x04R\fwritesServed\x12\x14\n" +
+	"\x05level\x18& \x01(\rR\x05level\"T\n" +
 	"\x10FollowerProgress\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
@@ -3498,12 +3626,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\breplicas\x18\x03 \x03(\v2\x1c.miruvor.pd.v1.ReplicaReportR\breplicas\x12/\n" +
 	"\x05stats\x18\x04 \x01(\v2\x19.miruvor.pd.v1.StoreStatsR\x05stats\x12%\n" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
-	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\"\xa1\x01\n" +
+	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\"\xb7\x01\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
 	"\x06stores\x18\x03 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xb1\x04\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05level\x18\x1e \x01(\rR\x05level\"\xb1\x04\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -3568,15 +3697,16 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x18\n" +
 	"\acluster\x18\x05 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x06 \x03(\tR\x03pds\x125\n" +
-	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\"\x8a\x01\n" +
+	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\"\xad\x01\n" +
 	"\fRouterReport\x12\x1b\n" +
 	"\tgrpc_addr\x18\x01 \x01(\tR\bgrpcAddr\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x02 \x01(\tR\tredisAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12!\n" +
-	"\fmetrics_addr\x18\x04 \x01(\tR\vmetricsAddr\"\v\n" +
+	"\fmetrics_addr\x18\x04 \x01(\tR\vmetricsAddr\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\v\n" +
 	"\tRouterAck\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xd2\x04\n" +
+	"\x14ClusterStatusRequest\"\x84\x05\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -3593,7 +3723,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\bfindings\x18\f \x03(\tR\bfindings\x120\n" +
 	"\adetails\x18\r \x03(\v2\x16.miruvor.pd.v1.FindingR\adetails\x12'\n" +
 	"\x0fstores_reported\x18\x0e \x01(\rR\x0estoresReported\x12'\n" +
-	"\x0freplicas_wanted\x18\x0f \x01(\rR\x0ereplicasWanted\"I\n" +
+	"\x0freplicas_wanted\x18\x0f \x01(\rR\x0ereplicasWanted\x120\n" +
+	"\x05level\x18\x1e \x01(\v2\x1a.miruvor.pd.v1.LevelStatusR\x05level\"I\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04todo\x18\x02 \x01(\tR\x04todo\x12\x16\n" +
@@ -3639,7 +3770,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tstatement\x18\x04 \x03(\tR\tstatement\x12\x12\n" +
 	"\x04loss\x18\x05 \x03(\tR\x04loss\x12\x1a\n" +
 	"\bobstacle\x18\x06 \x01(\tR\bobstacle\x12\x1c\n" +
-	"\tcommitted\x18\a \x01(\bR\tcommitted*\xf1\x01\n" +
+	"\tcommitted\x18\a \x01(\bR\tcommitted\"\xbf\x01\n" +
+	"\vLevelStatus\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\x12!\n" +
+	"\fnewest_level\x18\x02 \x01(\rR\vnewestLevel\x122\n" +
+	"\bblockers\x18\x03 \x03(\v2\x16.miruvor.pd.v1.FindingR\bblockers\x12\x1e\n" +
+	"\vraise_in_ms\x18\x04 \x01(\x04R\traiseInMs\x12#\n" +
+	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind*\xf1\x01\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPLICA_STATE_RESERVED\x10\x01\x12\x19\n" +
@@ -3682,7 +3819,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(PeerChangeKind)(0),           // 1: miruvor.pd.v1.PeerChangeKind
@@ -3731,30 +3868,31 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*ReplicaStatus)(nil),         // 44: miruvor.pd.v1.ReplicaStatus
 	(*RecoverShardRequest)(nil),   // 45: miruvor.pd.v1.RecoverShardRequest
 	(*RecoverShardResponse)(nil),  // 46: miruvor.pd.v1.RecoverShardResponse
-	nil,                           // 47: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 48: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 49: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),          // 50: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 51: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 52: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 53: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 54: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 55: miruvor.meta.v1.HashRange
+	(*LevelStatus)(nil),           // 47: miruvor.pd.v1.LevelStatus
+	nil,                           // 48: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 49: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 50: miruvor.meta.v1.Reads
+	(*metapb.Store)(nil),          // 51: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 52: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 53: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 54: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 55: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 56: miruvor.meta.v1.HashRange
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	3,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
 	33, // 1: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	48, // 2: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	49, // 3: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	47, // 4: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	49, // 2: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	50, // 3: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	48, // 4: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
 	6,  // 5: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	50, // 6: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	51, // 6: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 7: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	51, // 8: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	52, // 9: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	52, // 8: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	53, // 9: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	12, // 10: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	12, // 11: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	53, // 12: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	54, // 12: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	10, // 13: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	11, // 14: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	14, // 15: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
@@ -3762,8 +3900,8 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	9,  // 17: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
 	13, // 18: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
 	17, // 19: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	50, // 20: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	54, // 21: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	51, // 20: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	55, // 21: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
 	18, // 22: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
 	19, // 23: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
 	20, // 24: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
@@ -3774,54 +3912,56 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	25, // 29: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
 	27, // 30: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
 	28, // 31: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	53, // 32: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	54, // 32: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
 	22, // 33: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	1,  // 34: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	53, // 35: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	55, // 36: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	51, // 37: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	52, // 38: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	54, // 35: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	56, // 36: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	52, // 37: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	53, // 38: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
 	29, // 39: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
 	29, // 40: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
 	30, // 41: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	50, // 42: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	51, // 42: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
 	33, // 43: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
 	6,  // 44: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
 	33, // 45: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
 	37, // 46: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	40, // 47: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	50, // 48: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	13, // 49: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	43, // 50: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	54, // 51: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	30, // 52: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	44, // 53: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	9,  // 54: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	2,  // 55: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,  // 56: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	15, // 57: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	31, // 58: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	33, // 59: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	35, // 60: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	38, // 61: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	41, // 62: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	45, // 63: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	2,  // 64: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	4,  // 65: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	8,  // 66: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	16, // 67: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	32, // 68: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	34, // 69: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	36, // 70: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	39, // 71: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	42, // 72: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	46, // 73: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	4,  // 74: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	65, // [65:75] is the sub-list for method output_type
-	55, // [55:65] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	47, // 47: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	40, // 48: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	51, // 49: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	13, // 50: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	43, // 51: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	55, // 52: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	30, // 53: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	44, // 54: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	9,  // 55: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	37, // 56: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	2,  // 57: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,  // 58: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	15, // 59: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	31, // 60: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	33, // 61: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	35, // 62: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	38, // 63: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	41, // 64: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	45, // 65: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	2,  // 66: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	4,  // 67: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	8,  // 68: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	16, // 69: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	32, // 70: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	34, // 71: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	36, // 72: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	39, // 73: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	42, // 74: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	46, // 75: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	4,  // 76: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	67, // [67:77] is the sub-list for method output_type
+	57, // [57:67] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -3847,7 +3987,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -38,17 +38,20 @@ const (
 	// Another process with the same boot has been seen: the data directory was
 	// copied.
 	Refusal_REFUSAL_SECOND_NONCE Refusal = 5
+	// The sender does not support the cluster's feature level.
+	Refusal_REFUSAL_TOO_OLD Refusal = 30
 )
 
 // Enum value maps for Refusal.
 var (
 	Refusal_name = map[int32]string{
-		0: "REFUSAL_UNSPECIFIED",
-		1: "REFUSAL_NEWER_FORMAT",
-		2: "REFUSAL_WRONG_CLUSTER",
-		3: "REFUSAL_WRONG_STORE",
-		4: "REFUSAL_STALE_BOOT",
-		5: "REFUSAL_SECOND_NONCE",
+		0:  "REFUSAL_UNSPECIFIED",
+		1:  "REFUSAL_NEWER_FORMAT",
+		2:  "REFUSAL_WRONG_CLUSTER",
+		3:  "REFUSAL_WRONG_STORE",
+		4:  "REFUSAL_STALE_BOOT",
+		5:  "REFUSAL_SECOND_NONCE",
+		30: "REFUSAL_TOO_OLD",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_UNSPECIFIED":   0,
@@ -57,6 +60,7 @@ var (
 		"REFUSAL_WRONG_STORE":   3,
 		"REFUSAL_STALE_BOOT":    4,
 		"REFUSAL_SECOND_NONCE":  5,
+		"REFUSAL_TOO_OLD":       30,
 	}
 )
 
@@ -97,7 +101,9 @@ type Hello struct {
 	Boot    uint64                 `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`
 	Nonce   uint64                 `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The store the sender means to reach.
-	ToStore       uint64 `protobuf:"varint,6,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
+	ToStore uint64 `protobuf:"varint,6,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
+	// The highest feature level that the store supports; unset means 1.
+	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,11 +180,20 @@ func (x *Hello) GetToStore() uint64 {
 	return 0
 }
 
+func (x *Hello) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
+}
+
 type Welcome struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
-	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Store uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	Boot  uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Nonce uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The highest feature level that the store supports; unset means 1.
+	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,6 +245,13 @@ func (x *Welcome) GetBoot() uint64 {
 func (x *Welcome) GetNonce() uint64 {
 	if x != nil {
 		return x.Nonce
+	}
+	return 0
+}
+
+func (x *Welcome) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
 	}
 	return 0
 }
@@ -553,7 +575,9 @@ type SnapshotHeader struct {
 	// What the sender expects to send, for people.
 	Bytes uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The receiver begins a generation with it.
-	Wanted        bool `protobuf:"varint,8,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	Wanted bool `protobuf:"varint,8,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	// The feature level of the state; unset means 1.
+	Level         uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -642,6 +666,13 @@ func (x *SnapshotHeader) GetWanted() bool {
 		return x.Wanted
 	}
 	return false
+}
+
+func (x *SnapshotHeader) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // SnapshotEnd says what was sent in all.
@@ -755,18 +786,20 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\"\x94\x01\n" +
+	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\"\xb7\x01\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x19\n" +
-	"\bto_store\x18\x06 \x01(\x04R\atoStore\"I\n" +
+	"\bto_store\x18\x06 \x01(\x04R\atoStore\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"l\n" +
 	"\aWelcome\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"=\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"=\n" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\"\x80\x02\n" +
 	"\bEnvelope\x12\x14\n" +
@@ -791,7 +824,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1f.miruvor.peer.v1.SnapshotHeaderR\x06header\x12\x14\n" +
 	"\x05pairs\x18\x02 \x01(\fR\x05pairs\x12\x10\n" +
 	"\x03sum\x18\x03 \x01(\aR\x03sum\x12.\n" +
-	"\x03end\x18\x04 \x01(\v2\x1c.miruvor.peer.v1.SnapshotEndR\x03end\"\xe0\x01\n" +
+	"\x03end\x18\x04 \x01(\v2\x1c.miruvor.peer.v1.SnapshotEndR\x03end\"\xf6\x01\n" +
 	"\x0eSnapshotHeader\x12,\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.miruvor.peer.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x1e\n" +
@@ -802,20 +835,22 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x02to\x18\x05 \x01(\x04R\x02to\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\fR\amessage\x12\x14\n" +
 	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x16\n" +
-	"\x06wanted\x18\b \x01(\bR\x06wanted\"K\n" +
+	"\x06wanted\x18\b \x01(\bR\x06wanted\x12\x14\n" +
+	"\x05level\x18\x1e \x01(\rR\x05level\"K\n" +
 	"\vSnapshotEnd\x12\x14\n" +
 	"\x05pairs\x18\x01 \x01(\x04R\x05pairs\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x10\n" +
 	"\x03sum\x18\x03 \x01(\aR\x03sum\"0\n" +
 	"\x10SnapshotReceived\x12\x1c\n" +
-	"\tinstalled\x18\x01 \x01(\bR\tinstalled*\xa2\x01\n" +
+	"\tinstalled\x18\x01 \x01(\bR\tinstalled*\xb7\x01\n" +
 	"\aRefusal\x12\x17\n" +
 	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REFUSAL_NEWER_FORMAT\x10\x01\x12\x19\n" +
 	"\x15REFUSAL_WRONG_CLUSTER\x10\x02\x12\x17\n" +
 	"\x13REFUSAL_WRONG_STORE\x10\x03\x12\x16\n" +
 	"\x12REFUSAL_STALE_BOOT\x10\x04\x12\x18\n" +
-	"\x14REFUSAL_SECOND_NONCE\x10\x052\x99\x01\n" +
+	"\x14REFUSAL_SECOND_NONCE\x10\x05\x12\x13\n" +
+	"\x0fREFUSAL_TOO_OLD\x10\x1e2\x99\x01\n" +
 	"\x05Peers\x12?\n" +
 	"\aDeliver\x12\x16.miruvor.peer.v1.Frame\x1a\x18.miruvor.peer.v1.Welcome(\x010\x01\x12O\n" +
 	"\bSnapshot\x12\x1e.miruvor.peer.v1.SnapshotChunk\x1a!.miruvor.peer.v1.SnapshotReceived(\x01B)Z'github.com/miruvor/miruvor/proto/peerpbb\x06proto3"

@@ -49,6 +49,13 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.NewestLevel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NewestLevel))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf0
+	}
 	if m.ToStore != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ToStore))
 		i--
@@ -111,6 +118,13 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.NewestLevel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NewestLevel))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf0
 	}
 	if m.Nonce != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Nonce))
@@ -426,6 +440,13 @@ func (m *SnapshotHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Level != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Level))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf0
+	}
 	if m.Wanted {
 		i--
 		if m.Wanted {
@@ -597,6 +618,9 @@ func (m *Hello) SizeVT() (n int) {
 	if m.ToStore != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ToStore))
 	}
+	if m.NewestLevel != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -615,6 +639,9 @@ func (m *Welcome) SizeVT() (n int) {
 	}
 	if m.Nonce != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Nonce))
+	}
+	if m.NewestLevel != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -755,6 +782,9 @@ func (m *SnapshotHeader) SizeVT() (n int) {
 	}
 	if m.Wanted {
 		n += 2
+	}
+	if m.Level != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Level))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -935,6 +965,25 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 30:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -1039,6 +1088,25 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Nonce |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 30:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -1972,6 +2040,25 @@ func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Wanted = bool(v != 0)
+		case 30:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Level", wireType)
+			}
+			m.Level = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Level |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

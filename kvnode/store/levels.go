@@ -1,0 +1,94 @@
+package store
+
+import (
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// A store raises at most maxRaises shards every raiseTicks, which is a second,
+// so that quiesced groups do not all wake at once (L9).
+const (
+	raiseTicks = 20
+	maxRaises  = 64
+)
+
+// risingLevel is a feature level that never falls. It is safe for concurrent use.
+type risingLevel struct{ value atomic.Uint32 }
+
+func (r *risingLevel) load() level.Level { return level.Of(r.value.Load()) }
+
+func (r *risingLevel) raise(to level.Level) {
+	for {
+		old := r.value.Load()
+		if old >= uint32(to) || r.value.CompareAndSwap(old, uint32(to)) {
+			return
+		}
+	}
+}
+
+// ClusterLevel is the highest feature level that the store has learned from the
+// placement driver or from its own shards.
+func (s *Store) ClusterLevel() level.Level { return s.clusterLevel.load() }
+
+// NoteClusterLevel records that the cluster has reached a feature level. The
+// shards that this store leads follow.
+func (s *Store) NoteClusterLevel(l level.Level) { s.clusterLevel.raise(l) }
+
+// raiseLevels proposes the cluster's level in the shards that are below it.
+func (w *worker) raiseLevels() {
+	s := w.store
+	if w.ticks%raiseTicks != 0 || w.departing || s.config.PeerLevel == nil {
+		return
+	}
+	target, budget := min(s.ClusterLevel(), s.config.Raft.Newest), max(1, maxRaises/len(s.workers))
+	for _, h := range w.byShard {
+		current := h.level.load()
+		s.NoteClusterLevel(current)
+		if current >= target || budget == 0 || h.raising || !h.replica.Leads() || !s.membersSupport(h, target) {
+			continue
+		}
+		budget--
+		h.raising = true
+		h.replica.Propose(&shard.Proposal{
+			Command: command.Command{Kind: command.RaiseLevel, Number: int64(target)},
+			Done:    func(*shard.Proposal) { w.inbox.post(raiseEnded{h}) },
+		})
+		w.touch(h)
+	}
+}
+
+// membersSupport reports whether the stores of all other members, learners
+// included, have reported a level in a handshake.
+func (s *Store) membersSupport(h *hosted, l level.Level) bool {
+	conf := h.replica.Configuration()
+	for _, member := range conf.Members() {
+		if store := member.Store(); store != s.config.Store && s.config.PeerLevel(store) < l {
+			return false
+		}
+	}
+	return true
+}
+
+// raiseEnded reports that a RaiseLevel proposal was applied or failed. The
+// shard's level shows which, and a failed one is proposed again.
+type raiseEnded struct{ hosted *hosted }
+
+func (e raiseEnded) happen(*worker) { e.hosted.raising = false }
+
+// checkLevel refuses a command above the shard's level before it reaches the log (L4).
+func (h *hosted) checkLevel(c *command.Command) *kvpb.ErrorDetail {
+	if needed := c.Level(); needed > h.level.load() {
+		return aboveLevel(h, needed)
+	}
+	return nil
+}
+
+func aboveLevel(h *hosted, needed level.Level) *kvpb.ErrorDetail {
+	return refused(kvpb.Reason_REASON_UNIMPLEMENTED, h.shard,
+		"the request needs feature level %d, and shard %v is at level %d: `miructl cluster level` shows what blocks the raise",
+		needed, h.shard, h.level.load())
+}

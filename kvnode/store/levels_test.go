@@ -1,0 +1,87 @@
+package store
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"pgregory.net/rapid"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/snapshot"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/engine/mem"
+)
+
+func raiseCommand() *command.Command {
+	return &command.Command{Kind: command.RaiseLevel, Number: int64(level.Newest)}
+}
+
+// storedStates records the state of one replica after each commit.
+type storedStates struct {
+	engine.Engine
+	view   engine.View
+	states []shard.State
+}
+
+func (s *storedStates) Commit(b engine.Batch, sync bool) error {
+	if err := s.Engine.Commit(b, sync); err != nil {
+		return err
+	}
+	state, _, err := shard.Load(s.view)
+	s.states = append(s.states, state)
+	return err
+}
+
+func TestTheStateAtABoundaryIsStoredHoweverBatchesAreCut(t *testing.T) {
+	const boundary, entries = 5, 9
+	rapid.Check(t, func(rt *rapid.T) {
+		e := mem.New(mem.Options{})
+		h := newMachine(t, e, 1)
+		stored := &storedStates{Engine: e, view: h.view}
+		zero := func() float64 { return 0 }
+		s := &Store{meter: newMeter(nil, zero, zero), config: Config{
+			Engine: stored, TurnBytes: rapid.IntRange(1, 2000).Draw(rt, "batch bytes"), Fault: func(err error) { rt.Error(err) },
+		}}
+		a := newApplier(s, newWorker(s, 0))
+		defer a.close()
+		for index := uint64(1); index <= entries; index++ {
+			entry := putting(index, 100)
+			if index == boundary {
+				entry.Data = raiseCommand().AppendTo(command.AppendHeader(nil, command.Header{Count: 1, Level: level.Newest, Boundary: true}))
+			}
+			a.take(job{hosted: h, run: shard.Apply{Entries: []raftpb.Entry{entry}}})
+			if index == entries || rapid.Bool().Draw(rt, "cut") {
+				a.turn()
+			}
+		}
+		at := slices.IndexFunc(stored.states, func(s shard.State) bool { return s.Level == level.Newest })
+		if at < 0 || stored.states[at].Applied.Index != boundary || stored.states[at].Sequence != boundary-1 {
+			rt.Fatalf("stored states: %+v", stored.states)
+		}
+	})
+}
+
+func TestACommandAboveTheShardsLevelIsRefusedWithBothLevels(t *testing.T) {
+	h := &hosted{shard: 7}
+	d := h.checkLevel(raiseCommand())
+	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(d.GetMessage(), "level 2, and shard 7 is at level 1") {
+		t.Errorf("at level 1: %v", d)
+	}
+	h.level.raise(level.Newest)
+	if d := h.checkLevel(raiseCommand()); d != nil {
+		t.Errorf("at the newest level: %v", d)
+	}
+}
+
+func TestASnapshotOfANewerLevelIsRefusedByItsHeader(t *testing.T) {
+	s := &Store{config: Config{Store: 3}.withDefaults()}
+	_, err := s.Receive(snapshot.Header{Level: level.Newest + 1})
+	if err == nil || !strings.Contains(err.Error(), "store 3 is too old") {
+		t.Errorf("got %v", err)
+	}
+}
