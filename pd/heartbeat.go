@@ -125,6 +125,7 @@ func (b *beat) due(known uint64) *pdpb.Orders {
 	orders := &pdpb.Orders{}
 	b.see(func(v *cluster.View) {
 		orders.Term, orders.Orders = v.RouteVersion().Revision, v.Orders(b.session)
+		orders.Level = uint32(v.Level())
 		if version, stores := v.Stores(); version > known {
 			orders.StoresVersion, orders.Stores = version, stores
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 )
@@ -84,6 +85,9 @@ func (k *keeper) turn(ctx context.Context) error {
 	if err := k.resolve(ctx); err != nil {
 		return err
 	}
+	if err := k.raiseLevel(ctx, (*cluster.View).DueLevel); err != nil {
+		return err
+	}
 	return k.place(ctx, time.Now())
 }
 
@@ -99,8 +103,13 @@ func (k *keeper) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	stored, err := k.won.Level(ctx)
+	if err != nil {
+		return err
+	}
 	k.shards = make(map[ident.ShardID]meta.Shard)
 	k.see(func(v *cluster.View) {
+		v.SetLevel(stored)
 		for _, s := range p.StoresByRevision() {
 			v.PromiseStore(s.Store, uint64(s.Revision))
 		}
@@ -144,6 +153,9 @@ func (k *keeper) found(ctx context.Context) error {
 	})
 	if founded || len(stores) < int(k.cluster.Settings.InitialStores) || len(cramped) > 0 {
 		return nil
+	}
+	if err := k.raiseLevel(ctx, func(v *cluster.View, _ time.Time) level.Level { return v.FoundingLevel(stores) }); err != nil {
+		return err
 	}
 	for done := false; !done; {
 		var err error

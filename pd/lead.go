@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
@@ -27,7 +28,7 @@ func (s *Server) lead(ctx context.Context) error {
 
 // leadOnce returns when the term that it won is over.
 func (s *Server) leadOnce(ctx context.Context) error {
-	won, err := meta.Campaign(ctx, s.etcd, meta.Candidate{Name: s.config.Name, Addr: s.Addr()}, s.config.LeaseTTL)
+	won, err := meta.Campaign(ctx, s.etcd, meta.Candidate{Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest}, s.config.LeaseTTL)
 	if err != nil {
 		return err
 	}

@@ -125,6 +125,7 @@ func (k *keeper) heed(v *cluster.View, settings map[string]string) {
 	v.SetTiming(timing)
 	v.SetDownAfter(rules.DownAfter)
 	v.SetReplicas(replicas)
+	v.SetRaiseAfter(rules.RaiseAfter)
 }
 
 // settingFindings reports stored settings that are ignored, unsafe or out of reach.

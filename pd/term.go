@@ -101,6 +101,7 @@ func (t *term) lookWhoLives(electorate *atomic.Pointer[meta.Electorate]) {
 	t.see(func(v *cluster.View) {
 		if e := electorate.Load(); e != nil {
 			v.SetPDs(e.Addrs())
+			v.SetDrivers(driversOf(e))
 		}
 	})
 	t.routes.ring()

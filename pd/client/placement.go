@@ -46,6 +46,12 @@ func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorR
 	return err
 }
 
+// RaiseLevel raises the cluster's feature level without the waiting time.
+func (p Placement) RaiseLevel(ctx context.Context) error {
+	_, err := placement(ctx, p, "raise level", pdpb.PlacementClient.RaiseLevel, &pdpb.RaiseLevelRequest{})
+	return err
+}
+
 // ListSchedulers lists the schedulers.
 func (p Placement) ListSchedulers(ctx context.Context) (*pdpb.ListSchedulersResponse, error) {
 	return placement(ctx, p, "list schedulers", pdpb.PlacementClient.ListSchedulers, &pdpb.ListSchedulersRequest{})

@@ -135,6 +135,7 @@ func (v *View) Formation(id ident.ShardID, now time.Time) *metapb.Formation {
 // for the most part waits: the first writes would have too few copies.
 func (v *View) formation(sh *shard, now time.Time) *metapb.Formation {
 	f := &metapb.Formation{Generation: 1}
+	v.startEmpty(f, now)
 	down := 0
 	for _, id := range sh.promised.Stores {
 		s := v.stores[ident.StoreID(id)]

@@ -161,6 +161,9 @@ func (v *View) formAt(sh *shard, base testimony, sealed []testimony, dead []iden
 		Generation: sh.promised.Generation + 1, BaseIndex: base.Applied, BaseTerm: base.Sealed.AppliedTerm,
 		Source: uint64(base.store), AtMs: uint64(now.UnixMilli()),
 	}
+	if f.BaseIndex == 0 {
+		v.startEmpty(f, now)
+	}
 	names := map[uint64]uint64{}
 	for _, t := range sealed {
 		names[uint64(t.store)] = t.Peer

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -41,6 +42,11 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 		return Session{}, fmt.Errorf("store %d is registered with another start (boot %d, not %d): register first; "+
 			"if it has, a copy of its data directory runs elsewhere", identity.Store, s.promised.Boot, identity.Boot)
 	}
+	newest := level.Of(identity.NewestLevel)
+	if err := level.Check("store "+s.id().String(), newest, v.Level()); err != nil {
+		return Session{}, err
+	}
+	s.newest = newest
 	s.session++
 	s.told = false
 	return Session{s.id(), s.session}, nil
@@ -102,6 +108,7 @@ func (v *View) hearReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) 
 		}
 		sh.belief.vacate(s.id())
 	default:
+		v.levels.reported = max(v.levels.reported, level.Of(r.Level))
 		sh.belief.hear(r)
 		if sh.ledBy(r) {
 			sh.traffic.hear(r, now)

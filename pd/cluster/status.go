@@ -30,6 +30,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 		ShardsTotal: uint32(len(v.shards)),
 
 		ReplicasWanted: uint32(v.wanted()),
+		Level:          v.levelStatus(now),
 	}
 	Tell(status, v.Findings(now))
 	reported, stores := v.reported()

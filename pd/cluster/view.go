@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -49,6 +50,7 @@ type View struct {
 	storesVersion uint64
 	// founded: all first shards are promised.
 	founded bool
+	levels  levels
 
 	pds     []string
 	routers map[Attachment]*pdpb.RouterReport
@@ -86,6 +88,8 @@ type store struct {
 	absent bool
 	// ordered is what placement wants of it at the moment.
 	ordered []*pdpb.Order
+	// newest is the highest feature level that its session reported.
+	newest level.Level
 }
 
 type shard struct {

@@ -8,6 +8,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Candidate is a driver that leads or would like to.
@@ -15,6 +17,8 @@ type Candidate struct {
 	Name string `json:"name"`
 	// Addr is where it serves, host:port.
 	Addr string `json:"addr"`
+	// Newest is the highest feature level that it supports; zero means 1.
+	Newest level.Level `json:"newest_level,omitempty"`
 }
 
 // Electorate is the state of the election as etcd last told it.
@@ -34,6 +38,9 @@ func (e Electorate) Ended(term uint64) bool {
 	return e.revision >= int64(term) && !slices.Contains(e.begun, int64(term))
 }
 
+// Began returns the revision at which the candidacy of All[i] began.
+func (e Electorate) Began(i int) uint64 { return uint64(e.begun[i]) }
+
 // Addrs lists where they serve.
 func (e Electorate) Addrs() []string {
 	var addrs []string
@@ -48,6 +55,9 @@ func (e Electorate) Addrs() []string {
 // others wait for a leader that died.
 func Campaign(ctx context.Context, etcd *clientv3.Client, self Candidate, ttl time.Duration) (*Term, error) {
 	if err := removePredecessors(ctx, etcd, self); err != nil {
+		return nil, err
+	}
+	if _, err := readLevel(ctx, etcd); err != nil {
 		return nil, err
 	}
 	lease, err := etcd.Grant(ctx, int64(max(1, ttl/time.Second)))
@@ -101,7 +111,7 @@ func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candida
 		if err := decodeJSON(kv.Key, kv.Value, &c); err != nil {
 			return err
 		}
-		if c == self && kv.Lease != 0 {
+		if c.Name == self.Name && c.Addr == self.Addr && kv.Lease != 0 {
 			if _, err := etcd.Revoke(ctx, clientv3.LeaseID(kv.Lease)); err != nil {
 				return fmt.Errorf("end the candidacy of an earlier life: %w", err)
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -34,7 +35,7 @@ type Founding struct {
 // EnsureCluster returns the cluster and makes it with these settings if there
 // is none. It refuses records that a newer release wrote.
 func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings) (Cluster, error) {
-	if err := t.checkFormat(ctx); err != nil {
+	if _, err := t.Level(ctx); err != nil {
 		return Cluster{}, err
 	}
 	if c, ok, err := ReadCluster(ctx, t.etcd); ok || err != nil {
@@ -47,27 +48,9 @@ func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings) 
 	}
 	_, err = t.commit(ctx, []clientv3.Cmp{absent(clusterKey)}, []clientv3.Op{
 		clientv3.OpPut(clusterKey, record),
-		clientv3.OpPut(formatKey, encodeNumber(Format)),
+		clientv3.OpPut(formatKey, encodeNumber(uint64(level.First))), // until the first stores are known (L14)
 	})
 	return c, err
-}
-
-func (t *Term) checkFormat(ctx context.Context) error {
-	resp, err := t.etcd.Get(ctx, formatKey)
-	if err != nil {
-		return fmt.Errorf("read the format from etcd: %w", err)
-	}
-	if len(resp.Kvs) == 0 {
-		return nil
-	}
-	found, err := parseNumber(resp.Kvs[0].Value)
-	if err != nil {
-		return err
-	}
-	if found > Format {
-		return fmt.Errorf("etcd holds records of format %d, this release knows %d: start a newer release", found, Format)
-	}
-	return nil
 }
 
 func randomCluster() ident.ClusterID {
@@ -196,7 +179,11 @@ type number struct {
 }
 
 func (t *Term) readNumber(ctx context.Context, key string) (number, error) {
-	resp, err := t.etcd.Get(ctx, key)
+	return readNumber(ctx, t.etcd, key)
+}
+
+func readNumber(ctx context.Context, etcd *clientv3.Client, key string) (number, error) {
+	resp, err := etcd.Get(ctx, key)
 	if err != nil {
 		return number{}, fmt.Errorf("read %s from etcd: %w", key, err)
 	}

@@ -9,11 +9,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Format is the version of the records below. It is kept under formatKey, and a
-// driver refuses to lead where it finds a newer one.
-const Format = 1
+// Format is the newest version of the records below. The version in use is the
+// cluster's feature level. It is stored under formatKey, and a driver does not
+// campaign if it finds a newer one (L8).
+const Format = uint32(level.Newest)
 
 // The layout in etcd. Values are JSON, so that etcdctl shows them to a person.
 const (
@@ -29,6 +31,8 @@ const (
 	shardPrefix     = root + "shards/"
 	// what a person asked of placement
 	steeringKey = root + "steering"
+	// settings that releases of level 1 do not have
+	laterSettingsKey = root + "settings"
 	// directory id -> store id
 	directoryPrefix = root + "directories/"
 	// The election's keys, one per candidate, under the candidate's lease.

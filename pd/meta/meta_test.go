@@ -318,10 +318,10 @@ func TestTheClusterIsMadeOnce(t *testing.T) {
 	if err != nil || found.ID != made.ID || found.Settings.Shards != 16 {
 		t.Errorf("made %v, then found %v: %v", made, found, err)
 	}
-	if _, err := etcd.Put(t.Context(), formatKey, "2"); err != nil {
+	if _, err := etcd.Put(t.Context(), formatKey, "99"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := term.EnsureCluster(t.Context(), settings(16)); err == nil || !strings.Contains(err.Error(), "format 2") {
+	if _, err := term.EnsureCluster(t.Context(), settings(16)); err == nil || !strings.Contains(err.Error(), "at level 99") {
 		t.Errorf("records of a newer format were accepted: %v", err)
 	}
 }
@@ -355,7 +355,7 @@ func TestFollowersLearnWhoLeads(t *testing.T) {
 
 	won := make(chan error, 1)
 	go func() {
-		_, err := Campaign(ctx, etcd, Candidate{"b", "b:7510"}, 5*time.Second)
+		_, err := Campaign(ctx, etcd, Candidate{Name: "b", Addr: "b:7510"}, 5*time.Second)
 		won <- err
 	}()
 	waitFor(t, seen, func(e Electorate) bool {

@@ -29,22 +29,61 @@ func (t *Term) ReadSteering(ctx context.Context) (Steering, error) {
 	s := Steering{Steering: &pdpb.Steering{}}
 	if len(resp.Kvs) > 0 {
 		s.Revision = resp.Kvs[0].ModRevision
-		err = decode(resp.Kvs[0].Key, resp.Kvs[0].Value, s.Steering)
+		if err := decode(resp.Kvs[0].Key, resp.Kvs[0].Value, s.Steering); err != nil {
+			return s, err
+		}
+	}
+	later, err := t.etcd.Get(ctx, laterSettingsKey, clientv3.WithRev(resp.Header.Revision))
+	if err != nil {
+		return s, fmt.Errorf("read the settings from etcd: %w", err)
+	}
+	if len(later.Kvs) > 0 {
+		err = decodeJSON(later.Kvs[0].Key, later.Kvs[0].Value, &s.Settings) // adds to the map
 	}
 	return s, err
 }
 
 // Steer replaces what was asked, as it was read.
 func (t *Term) Steer(ctx context.Context, read Steering, next *pdpb.Steering) (Steering, error) {
-	record, err := encode(next)
+	writes, err := steeringWrites(next)
 	if err != nil {
 		return read, err
 	}
-	revision, err := t.commit(ctx, []clientv3.Cmp{unchanged(steeringKey, read.Revision)}, []clientv3.Op{clientv3.OpPut(steeringKey, record)})
+	revision, err := t.commit(ctx, []clientv3.Cmp{unchanged(steeringKey, read.Revision)}, writes)
 	if err != nil {
 		return read, err
 	}
 	return Steering{next, revision}, nil
+}
+
+// steeringWrites stores newer settings under a key of their own. A driver of
+// level 1 that found one in the steering record would reset all settings, and
+// might remove replicas after a rollback (L13).
+func steeringWrites(s *pdpb.Steering) ([]clientv3.Op, error) {
+	first, later := proto.CloneOf(s), map[string]string{}
+	for name, value := range s.GetSettings() {
+		if !knownAtFirstLevel(name) {
+			later[name] = value
+			delete(first.Settings, name)
+		}
+	}
+	record, err := encode(first)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := encodeJSON(later)
+	return []clientv3.Op{clientv3.OpPut(steeringKey, record), clientv3.OpPut(laterSettingsKey, settings)}, err
+}
+
+// knownAtFirstLevel lists the settings of level 1. The list never changes.
+func knownAtFirstLevel(setting string) bool {
+	switch setting {
+	case "placement.replicas", "placement.labels", "placement.isolation", "placement.disk-stop", "placement.store-replicas",
+		"limit.store-incoming", "limit.store-outgoing", "limit.store-transfers", "limit.operators",
+		"store.disconnected-after", "store.down-after", "replica.dead-after", "hot.share", "hot.floor":
+		return true
+	}
+	return false
 }
 
 // ChangeStore changes the record of a registered store. The change may be made

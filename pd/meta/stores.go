@@ -33,6 +33,9 @@ func (t *Term) Admit(ctx context.Context, cluster ident.ClusterID, req *pdpb.Reg
 	if err := checkRequest(cluster, req); err != nil {
 		return Store{}, err
 	}
+	if err := t.checkLevel(ctx, req); err != nil {
+		return Store{}, err
+	}
 	for range maxAttempts {
 		known, err := t.lookUp(ctx, req)
 		if err != nil {

@@ -52,6 +52,10 @@ type Rules struct {
 	// lead before leaders are moved for it. Default 1.5. HotFloor is the
 	// traffic, in requests per second, below which nothing is hot. Default 1000.
 	HotShare, HotFloor float64
+
+	// RaiseAfter is how long no process may have started before the feature level
+	// is raised. Default 1 h: the time in which an upgrade can be rolled back.
+	RaiseAfter time.Duration
 }
 
 // WithDefaults fills in what is not set.
@@ -81,7 +85,12 @@ func (r Rules) WithDefaults() Rules {
 	for _, d := range []struct {
 		value *time.Duration
 		unset time.Duration
-	}{{&r.DisconnectedAfter, 5 * time.Second}, {&r.DownAfter, 5 * time.Minute}, {&r.DeadAfter, 30 * time.Second}} {
+	}{
+		{&r.DisconnectedAfter, 5 * time.Second},
+		{&r.DownAfter, 5 * time.Minute},
+		{&r.DeadAfter, 30 * time.Second},
+		{&r.RaiseAfter, time.Hour},
+	} {
 		if *d.value == 0 {
 			*d.value = d.unset
 		}
@@ -111,6 +120,7 @@ func (r Rules) Validate() error {
 	check(r.DeadAfter >= time.Second, "a name given up after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
 	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)
+	check(r.RaiseAfter >= time.Second, "level.raise-after %v: at least 1s; `miructl cluster level raise` skips the wait", r.RaiseAfter)
 	return errors.Join(errs...)
 }
 

@@ -43,6 +43,7 @@ func Settings() []Setting {
 		{"replica.dead-after", "how long a name may be missing on a connected store before it is given up", func(r *Rules) any { return &r.DeadAfter }},
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
+		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
 	}
 }
 

@@ -233,7 +233,7 @@ func TestEndToEndANewerFormatIsRefusedByName(t *testing.T) {
 	c.pd.start()
 	eventually(t, startTimeout, "the placement driver to say why it does not lead", func() error {
 		page, err := get("http://" + c.pd.metrics + "/readyz")
-		if err == nil && (page.code != http.StatusServiceUnavailable || !strings.Contains(page.body, "records of format 99, this release knows 1: start a newer release")) {
+		if err == nil && (page.code != http.StatusServiceUnavailable || !strings.Contains(page.body, "the cluster is at level 99; install a release")) {
 			err = fmt.Errorf("%d %s", page.code, page.body)
 		}
 		return err

@@ -30,7 +30,7 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "The cluster as a whole", status, newHealth(e))
+	return group("cluster", "The cluster as a whole", status, newHealth(e), newLevel(e))
 }
 
 type clusterView struct {
@@ -48,6 +48,7 @@ type clusterView struct {
 	ShardsTotal           uint32       `json:"shards_total"`
 	ShardsWithLeader      uint32       `json:"shards_with_leader"`
 	ShardsFullyReplicated uint32       `json:"shards_fully_replicated"`
+	Level                 levelView    `json:"feature_level"`
 	settledView
 	Findings []string `json:"findings"`
 }
@@ -75,6 +76,7 @@ func viewCluster(a *pdpb.ClusterStatusResponse) clusterView {
 		ShardsTotal:           a.ShardsTotal,
 		ShardsWithLeader:      a.ShardsWithLeader,
 		ShardsFullyReplicated: a.ShardsFullyReplicated,
+		Level:                 viewLevel(a),
 		settledView:           viewSettled(a.Settings),
 		Findings:              list(a.Findings),
 	}
@@ -100,6 +102,9 @@ func (v clusterView) show(out io.Writer) {
 	}
 	if len(v.Routers) == 0 {
 		rows = append(rows, table.Row{"routers", "none", ""})
+	}
+	if hint := v.Level.hint(); hint != "" {
+		rows = append(rows, table.Row{"feature level", fmt.Sprint(v.Level.Level), hint})
 	}
 	rows = append(rows, v.settledRows()...)
 	grid(out, nil, rows)

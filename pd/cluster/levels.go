@@ -1,0 +1,162 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// levels is what the view needs to decide when the feature level is raised (L8).
+type levels struct {
+	stored     level.Level // in etcd
+	reported   level.Level // the highest of any replica
+	raiseAfter time.Duration
+	drivers    []Process
+	// seen lists the processes at the last check, and lastStart is when a check
+	// last found a new one. All are new to a new term, so it waits the full time.
+	seen      []Process
+	lastStart time.Time
+}
+
+// Process is one run of a store, router or placement driver.
+type Process struct {
+	Name string // such as "store 3"
+	// Start differs between two runs under one name.
+	Start uint64
+	// Newest is the highest level that it supports; zero if it is not connected.
+	Newest level.Level
+}
+
+// Level is the cluster's feature level.
+func (v *View) Level() level.Level { return level.Of(v.levels.stored) }
+
+// SetLevel records the level that etcd holds.
+func (v *View) SetLevel(l level.Level) { v.levels.stored = max(v.levels.stored, l) }
+
+// SetRaiseAfter sets how long no process may have started before a raise.
+func (v *View) SetRaiseAfter(d time.Duration) { v.levels.raiseAfter = d }
+
+// SetDrivers records the placement drivers that run.
+func (v *View) SetDrivers(drivers []Process) { v.levels.drivers = drivers }
+
+// DueLevel is the level that the cluster should have now. It must be called
+// regularly, because it also notices processes that started.
+func (v *View) DueLevel(now time.Time) level.Level {
+	if !v.founded || v.Level() == level.Newest {
+		return v.Level()
+	}
+	if v.levels.reported > v.Level() {
+		// etcd was restored from a backup that is older than the raise.
+		return min(v.levels.reported, level.Newest)
+	}
+	if v.raiseIn(now) > 0 {
+		return v.Level()
+	}
+	supported, _ := v.SupportedLevel(now)
+	return supported
+}
+
+// raiseIn returns what remains of the waiting time.
+func (v *View) raiseIn(now time.Time) time.Duration {
+	l, all := &v.levels, v.processes(now)
+	for _, p := range all {
+		if !slices.ContainsFunc(l.seen, func(q Process) bool { return p.Name == q.Name && p.Start == q.Start }) {
+			l.lastStart = now
+		}
+	}
+	l.seen = all
+	return max(0, l.raiseAfter-now.Sub(l.lastStart))
+}
+
+// SupportedLevel returns the highest level that all processes support, and a
+// finding for each process that keeps the cluster at its present level.
+func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []Finding) {
+	supported = level.Newest
+	if v.Level() == supported {
+		return supported, nil
+	}
+	for _, p := range v.processes(now) {
+		switch {
+		case p.Newest == 0:
+			blockers = append(blockers, found("%s is not connected, so its release is unknown", p.Name).do("start it, or remove it"))
+		case p.Newest <= v.Level():
+			blockers = append(blockers, found("%s supports only level %d", p.Name, p.Newest).do("upgrade it"))
+		}
+		supported = min(supported, p.Newest)
+	}
+	return max(supported, v.Level()), blockers
+}
+
+// FoundingLevel is the level at which a cluster on these stores starts (L14).
+func (v *View) FoundingLevel(founders []ident.StoreID) level.Level {
+	l := level.Newest
+	for _, id := range founders {
+		l = min(l, v.stores[id].newest)
+	}
+	for _, d := range v.levels.drivers {
+		l = min(l, d.Newest)
+	}
+	return max(l, v.Level())
+}
+
+func (v *View) processes(now time.Time) []Process {
+	all, running := slices.Clone(v.levels.drivers), v.Founders(now)
+	for _, id := range v.StoreIDs() {
+		p := Process{Name: fmt.Sprintf("store %v", id), Start: v.stores[id].promised.Boot}
+		if slices.Contains(running, id) {
+			p.Newest = v.stores[id].newest
+		}
+		all = append(all, p)
+	}
+	for _, a := range slices.Sorted(maps.Keys(v.routers)) {
+		r := v.routers[a]
+		all = append(all, Process{Name: "router " + r.GetGrpcAddr(), Start: uint64(a), Newest: level.Of(r.GetNewestLevel())})
+	}
+	return all
+}
+
+// startEmpty gives a generation without a base its level and the time from which
+// its versions derive. At the first level the record must not have the field.
+func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
+	if v.Level() > level.First {
+		f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())
+	}
+}
+
+func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
+	status := &pdpb.LevelStatus{Level: uint32(v.Level()), NewestLevel: uint32(level.Newest)}
+	supported, blockers := v.SupportedLevel(now)
+	for _, b := range blockers {
+		status.Blockers = append(status.Blockers, &pdpb.Finding{What: b.What, Todo: b.Todo})
+	}
+	if supported > v.Level() && v.founded {
+		status.RaiseInMs = uint64(v.raiseIn(now).Milliseconds())
+	}
+	for _, sh := range v.shards {
+		if v.shardLevel(sh) < v.Level() {
+			status.ShardsBehind++
+		}
+	}
+	return status
+}
+
+// shardLevel is the highest level that a replica of the current generation has applied.
+func (v *View) shardLevel(sh *shard) level.Level {
+	l := level.Of(sh.promised.GetFormation().GetLevel())
+	for _, id := range sh.promised.Stores {
+		s := v.stores[ident.StoreID(id)]
+		if s == nil {
+			continue
+		}
+		if r := s.replicas[sh.id()]; r.GetEpoch().GetGeneration() == sh.promised.Generation {
+			l = max(l, level.Of(r.GetLevel()))
+		}
+	}
+	return l
+}

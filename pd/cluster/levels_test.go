@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// restartAt starts a store again with a release that supports a level.
+func (w *world) restartAt(store int, boot uint64, newest level.Level) {
+	w.Helper()
+	w.register(store, boot)
+	id := identity(store, boot)
+	id.NewestLevel = uint32(newest)
+	session, err := w.Connect(id)
+	if err != nil {
+		w.Fatal(err)
+	}
+	w.sessions[store] = session
+	w.report(store, true)
+}
+
+func upgradedWorld(t *testing.T) *world {
+	w := newWorld(t)
+	for store := 1; store <= 3; store++ {
+		w.restartAt(store, 2, level.Newest)
+	}
+	return w
+}
+
+func TestEachKindOfProcessBlocksTheRaiseByName(t *testing.T) {
+	for want, block := range map[string]func(*world){
+		"store 2 supports only level 1":    func(w *world) { w.restartAt(2, 3, 0) },
+		"store 3 is not connected":         func(w *world) { w.Hangup(w.sessions[3]) },
+		"store 1 is not connected":         func(w *world) { w.register(1, 3) },
+		"router r:1 supports only level 1": func(w *world) { w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"}) },
+		"driver b supports only level 1":   func(w *world) { w.SetDrivers([]Process{{Name: "driver b", Newest: level.First}}) },
+	} {
+		w := upgradedWorld(t)
+		if due := w.DueLevel(w.now); due != level.Newest {
+			t.Fatalf("level %d is due after the upgrade", due)
+		}
+		block(w)
+		blockers := w.Status(w.now).Level.Blockers
+		if due := w.DueLevel(w.now); due != level.First || len(blockers) != 1 || !strings.Contains(blockers[0].What, want) {
+			t.Errorf("%s: level %d is due, blocked by %v", want, due, blockers)
+		}
+	}
+}
+
+func TestEveryStartRestartsTheWaitingTime(t *testing.T) {
+	for name, start := range map[string]func(*world){
+		"store":  func(w *world) { w.restartAt(2, 3, level.Newest) },
+		"router": func(w *world) { w.AttachRouter(&pdpb.RouterReport{NewestLevel: uint32(level.Newest)}) },
+		"driver": func(w *world) { w.SetDrivers([]Process{{Start: 8, Newest: level.Newest}}) },
+	} {
+		w := upgradedWorld(t)
+		w.SetRaiseAfter(time.Hour)
+		expect := func(after time.Duration, want level.Level) {
+			t.Helper()
+			w.pass(after)
+			for store := 1; store <= 3; store++ {
+				w.report(store, false)
+			}
+			if due := w.DueLevel(w.now); due != want {
+				t.Errorf("%s: level %d is due, want %d", name, due, want)
+			}
+		}
+		expect(0, level.First)
+		expect(59*time.Minute, level.First)
+		start(w)
+		expect(0, level.First)
+		expect(59*time.Minute, level.First)
+		expect(time.Minute, level.Newest)
+	}
+}
+
+func TestAReplicaAboveTheStoredLevelRaisesItAtOnce(t *testing.T) {
+	w := upgradedWorld(t)
+	w.SetRaiseAfter(time.Hour)
+	r := running(1, 1, 1, 5)
+	r.Level = uint32(level.Newest)
+	w.report(1, false, r)
+	if due := w.DueLevel(w.now); due != level.Newest {
+		t.Errorf("level %d is due", due)
+	}
+}
+
+func TestTheHeartbeatOfAStoreThatIsTooOldIsRefused(t *testing.T) {
+	w := newWorld(t)
+	w.SetLevel(level.Newest)
+	if _, err := w.Connect(identity(2, 1)); err == nil || !strings.Contains(err.Error(), "store 2 is too old") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestANewClusterStartsAtTheLevelOfItsOldestFounder(t *testing.T) {
+	w := upgradedWorld(t)
+	if l := w.FoundingLevel(w.StoreIDs()); l != level.Newest {
+		t.Errorf("new stores start at level %d", l)
+	}
+	w.restartAt(2, 3, 0)
+	if l := w.FoundingLevel(w.StoreIDs()); l != level.First {
+		t.Errorf("with an old store they start at level %d", l)
+	}
+	for store := 1; store <= 3; store++ {
+		w.report(store, false, reserved(1, store))
+	}
+	if f := w.Formation(1, w.now); f.Level != 0 {
+		t.Errorf("a driver of level 1 cannot read %v", f)
+	}
+	w.SetLevel(level.Newest)
+	if f := w.Formation(1, w.now); level.Of(f.Level) != level.Newest || f.AtMs != uint64(w.now.UnixMilli()) {
+		t.Errorf("formation at the newest level: %v", f)
+	}
+}

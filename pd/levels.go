@@ -1,0 +1,62 @@
+package pd
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// RaiseLevel implements pdpb.PlacementServer.
+func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdpb.RaiseLevelResponse, error) {
+	return &pdpb.RaiseLevelResponse{}, a.do(ctx, func(k *keeper) error {
+		var blockers []cluster.Finding
+		err := k.raiseLevel(ctx, func(v *cluster.View, now time.Time) (supported level.Level) {
+			supported, blockers = v.SupportedLevel(now)
+			return supported
+		})
+		if err != nil || len(blockers) == 0 {
+			return err
+		}
+		var reasons []string
+		for _, b := range blockers {
+			reasons = append(reasons, b.String())
+		}
+		return meta.Refuse("the feature level cannot be raised: %s", strings.Join(reasons, "; "))
+	})
+}
+
+// raiseLevel raises the cluster to the level that target chooses. It holds the
+// registry from the decision to the write, so no older store registers between
+// the two (L8).
+func (k *keeper) raiseLevel(ctx context.Context, target func(*cluster.View, time.Time) level.Level) error {
+	release, err := k.holdRegistry(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var from, to level.Level
+	k.see(func(v *cluster.View) { from, to = v.Level(), target(v, time.Now()) })
+	if to <= from {
+		return nil
+	}
+	if err := k.won.RaiseLevel(ctx, to); err != nil {
+		k.stale = true // the outcome may be unknown
+		return err
+	}
+	k.see(func(v *cluster.View) { v.SetLevel(to) })
+	k.log.Info("raised the feature level; older releases can no longer join", "from", from, "to", to)
+	return nil
+}
+
+func driversOf(e *meta.Electorate) []cluster.Process {
+	var drivers []cluster.Process
+	for i, c := range e.All {
+		drivers = append(drivers, cluster.Process{Name: "placement driver " + c.Addr, Start: e.Began(i), Newest: level.Of(c.Newest)})
+	}
+	return drivers
+}
