@@ -36,7 +36,7 @@ func (x *Witness) ends(o *operation) {
 func (x *Witness) shows(o *operation, s seen) {
 	h := x.history(o.shard)
 	k := h.key(o.key)
-	at := sequence(s.version)
+	at := x.sequence(o.shard, s.version)
 	switch {
 	case s.absent:
 		at = x.absence(o, h, k)
@@ -116,8 +116,8 @@ func (x *Witness) claim(o *operation, h *history, k *keyHistory, previous uint64
 // promised checks that what a store tells a client is in its own state (R13).
 func (x *Witness) promised(n *node, o *operation) {
 	s := o.sight()
-	if p := n.reached(o.shard); sequence(s.version) > p.sequence {
-		x.world.fail("store %v shows sequence %d to %v, and has applied %d", n.id, sequence(s.version), o, p.sequence)
+	if p := n.reached(o.shard); x.sequence(o.shard, s.version) > p.sequence {
+		x.world.fail("store %v shows sequence %d to %v, and has applied %d", n.id, x.sequence(o.shard, s.version), o, p.sequence)
 	}
 }
 

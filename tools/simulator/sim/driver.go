@@ -35,6 +35,7 @@ func (d *driver) read() {
 	for _, r := range d.pd.registry {
 		d.view.PromiseStore(proto.CloneOf(r.Store), r.version)
 	}
+	d.view.SetLevel(d.pd.world.releases.level)
 	d.known = d.known[:0]
 	for _, s := range d.pd.promised {
 		d.know(s)
@@ -58,6 +59,7 @@ func (d *driver) round() {
 	if d.rounds++; d.rounds%readEvery == 0 && d.leads() {
 		d.read()
 	}
+	d.raiseLevel()
 	d.decide()
 	if d.pd.moving && !d.idle {
 		d.move()

@@ -169,8 +169,8 @@ func (x *Witness) durablyPromised(n *node, o *operation) {
 	if x.world.shape.sync != store.SyncAlways {
 		return
 	}
-	if s, p := o.sight(), n.reached(o.shard); sequence(s.version) > p.durable {
-		x.world.fail("store %v shows sequence %d to %v, and has synced %d", n.id, sequence(s.version), o, p.durable)
+	if s, p := o.sight(), n.reached(o.shard); x.sequence(o.shard, s.version) > p.durable {
+		x.world.fail("store %v shows sequence %d to %v, and has synced %d", n.id, x.sequence(o.shard, s.version), o, p.durable)
 	}
 }
 

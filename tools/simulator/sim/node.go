@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/localpb"
@@ -35,6 +36,8 @@ type node struct {
 	names  map[ident.PeerID]bool              // of its replicas in the newest life
 	// promises is where the replicas stood in the last clean stop.
 	promises map[ident.PeerID]standing
+
+	newest level.Level // of the release that it last started with
 
 	// The process; nil while it is down.
 	life  int
@@ -82,6 +85,7 @@ func (n *node) start() {
 		return
 	}
 	n.life++
+	n.newest = n.world.releases.next()
 	if err := n.open(); err != nil {
 		n.world.fail("store %v does not start: %v", n.id, err)
 		return
@@ -131,9 +135,9 @@ func (n *node) open() error {
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16),
 		Permit:    func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
-		Fault: n.faulted(n.life),
-		Raft:  shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks},
-		Sync:  w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
+		Fault: n.faulted(n.life), PeerLevel: w.peerLevel,
+		Raft: shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
+		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
 		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, SleepAfter: w.shape.sleepAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	})
 	return err

@@ -151,7 +151,3 @@ func found(r *kvpb.Record) seen {
 	}
 	return seen{version: r.Version, value: string(r.Value)}
 }
-
-// sequence is the part of a version that counts: it goes on from generation to
-// generation.
-func sequence(version uint64) uint64 { return version & (1<<48 - 1) }

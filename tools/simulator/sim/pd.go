@@ -132,6 +132,7 @@ func (p *pd) lead() {
 	d := &driver{pd: p, number: p.terms, heard: map[ident.StoreID]bool{}, moves: map[ident.ShardID]*move{}}
 	d.view = cluster.New(clusterID, &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}, p.terms, w.wallTime())
 	d.view.SetTiming(drivenTiming)
+	w.releases.install(d)
 	d.read()
 	d.view.PromiseFounded()
 	p.drivers = append(p.drivers, d)

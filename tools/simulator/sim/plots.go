@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
@@ -56,6 +57,9 @@ func (w *World) plot() plot {
 	}
 	if w.shape.sleepAfter > 0 && w.odds(0.2) {
 		p = pick(w, sleepPlots()...)
+	}
+	if p.act == nil && !w.perilous() && w.releases.level < level.Newest {
+		p = plot{name: "two releases", act: twoReleases}
 	}
 	switch {
 	case p.act == nil, w.shape.early, w.shape.replicas != 3:

@@ -125,14 +125,14 @@ func (x *Witness) said(h *history, o *operation) uint64 {
 	if page := o.said.answer.GetScanPage(); page != nil {
 		newest := uint64(0)
 		for _, r := range page.Records {
-			newest = max(newest, sequence(r.Version))
+			newest = max(newest, x.sequence(o.shard, r.Version))
 		}
 		return newest
 	}
 	told := *o
 	told.answer = o.said.answer
 	s := told.sight()
-	at := sequence(s.version)
+	at := x.sequence(o.shard, s.version)
 	if s.absent && o.fate == answered && !isMortal(o.key) {
 		return x.absence(o, h, h.key(o.key))
 	}

@@ -135,6 +135,9 @@ func (w *World) calm() {
 	if !w.until(comeBackIn, func() bool { return w.behind() == "" }) {
 		w.fail("%s, %v after the last fault", w.behind(), comeBackIn)
 	}
+	if !w.until(comeBackIn, w.shardsAtLevel) {
+		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, comeBackIn)
+	}
 	w.witness.unclaimed()
 }
 

@@ -34,7 +34,7 @@ func (x *Witness) showsAll(o *operation) {
 		shown[last] = found(r)
 	}
 	for place := uint64(0); place <= uint64(len(h.effects)); place++ {
-		if x.isAt(h, place, shown, o.floors) {
+		if x.isAt(o, h, place, shown, o.floors) {
 			for name, k := range h.keys {
 				at := k.before(place)
 				k.shown = max(k.shown, at)
@@ -53,7 +53,7 @@ func (x *Witness) showsAll(o *operation) {
 
 // isAt reports whether at a place every key is as shown and not below its
 // floor.
-func (x *Witness) isAt(h *history, place uint64, shown map[string]seen, all map[string]floors) bool {
+func (x *Witness) isAt(o *operation, h *history, place uint64, shown map[string]seen, all map[string]floors) bool {
 	known := 0
 	for name, k := range h.keys {
 		at := k.before(place)
@@ -69,7 +69,7 @@ func (x *Witness) isAt(h *history, place uint64, shown map[string]seen, all map[
 			return false
 		case there && at == all[name].lapsed:
 			return false
-		case there && (sequence(s.version) != at || s.value != e.value):
+		case there && (x.sequence(o.shard, s.version) != at || s.value != e.value):
 			return false
 		}
 	}

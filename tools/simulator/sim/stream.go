@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -51,6 +52,7 @@ func (n *node) openStream() {
 	boot := n.local.Boot
 	n.stream = &stream{node: n, life: n.life, driver: d, identity: &pdpb.RegisterRequest{
 		Cluster: uint64(clusterID), Store: uint64(n.id), Boot: boot.Boot, Nonce: boot.Nonce, DirectoryId: n.local.Identity.DirectoryId,
+		NewestLevel: uint32(n.newest),
 	}}
 }
 
@@ -136,7 +138,7 @@ func (d *driver) hear(s *stream, report *pdpb.StoreReport) {
 		return
 	}
 	d.heard[s.node.id] = true
-	s.reply(&pdpb.Orders{Term: d.number, Orders: d.view.Orders(s.session)})
+	s.reply(&pdpb.Orders{Term: d.number, Orders: d.view.Orders(s.session), Level: uint32(d.view.Level())})
 }
 
 // reply sends the orders, and perhaps a copy that loses its way for a while.
@@ -170,6 +172,7 @@ func (n *node) obey(life int, o *pdpb.Orders) {
 	if !n.up() || n.life != life || !n.store.Heeds(o.Term) {
 		return
 	}
+	n.store.NoteClusterLevel(level.Of(o.Level))
 	for _, each := range o.Orders {
 		n.store.Order(each)
 	}

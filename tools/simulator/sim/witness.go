@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"strconv"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
@@ -23,6 +25,8 @@ type Witness struct {
 	world      *World
 	histories  map[ident.ShardID][]*history // generation g at g-1
 	operations []*operation                 // number n at n-1
+	// versionBases are those that any replica of a shard has had.
+	versionBases map[ident.ShardID]map[uint64]bool
 }
 
 // history is all that ever happened to a shard, as one of its generations knows
@@ -36,10 +40,15 @@ type history struct {
 	// proposals are the ids of all that were in an entry.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
+	// versionBase is that of the generation, nil until a replica has begun it.
+	versionBase *uint64
 }
 
 // mark is the state behind an applied index.
-type mark struct{ term, sequence, time uint64 }
+type mark struct {
+	term, sequence, time uint64
+	level                level.Level
+}
 
 type (
 	entryID struct{ index, term uint64 }
@@ -63,7 +72,7 @@ type keyHistory struct {
 }
 
 func newWitness(w *World) *Witness {
-	return &Witness{world: w, histories: map[ident.ShardID][]*history{}}
+	return &Witness{world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{}}
 }
 
 // history is that of the newest generation.
@@ -143,11 +152,12 @@ func (x *Witness) names(h *history, sent *raftpb.Entry) {
 	if len(sent.Data) == 0 || sent.Type != raftpb.EntryNormal {
 		return
 	}
-	header, _, err := command.Decode(sent.Data)
+	header, commands, err := command.Decode(sent.Data)
 	if err != nil {
 		x.world.fail("entry %d of term %d: %v", sent.Index, sent.Term, err)
 		return
 	}
+	x.world.checkEntry(header, commands)
 	for i := range header.Count {
 		id := proposalID{header.Proposer, header.First + uint64(i)}
 		if h.proposals[id] {
@@ -187,7 +197,17 @@ func (x *Witness) committed(n *node, t *touched) {
 // stands checks that all replicas pass an index in the same state.
 func (x *Witness) stands(n *node, id ident.ShardID, s shard.State) {
 	h := x.historyIn(id, s.Generation)
-	is := mark{s.Applied.Term, s.Sequence, s.Time}
+	x.world.checkLevel("a stored state", s.Level)
+	if x.versionBases[id] == nil {
+		x.versionBases[id] = map[uint64]bool{}
+	}
+	x.versionBases[id][s.VersionBase] = true
+	if s.Applied.Index > 0 {
+		if h.versionBase = cmp.Or(h.versionBase, &s.VersionBase); *h.versionBase != s.VersionBase {
+			x.world.fail("shard %v: store %v counts versions from %d, another from %d", id, n.id, s.VersionBase, *h.versionBase)
+		}
+	}
+	is := mark{s.Applied.Term, s.Sequence, s.Time, s.Level}
 	if was, ok := h.marks[s.Applied.Index]; ok && was != is {
 		x.world.fail("shard %v parts at index %d: store %v stands at %+v, another stood at %+v", id, s.Applied.Index, n.id, is, was)
 	}
@@ -199,7 +219,7 @@ func (x *Witness) applies(n *node, p *place, e *effect, at shard.State) {
 	h := x.historyIn(p.shard, at.Generation)
 	if !e.deleted {
 		r, err := shard.ParseRecord([]byte(e.value))
-		if err != nil || sequence(r.Version) != p.sequence {
+		if err != nil || x.sequence(p.shard, r.Version) != p.sequence {
 			x.world.fail("store %v, shard %v: the record at sequence %d has version %x: %v", n.id, p.shard, p.sequence, r.Version, err)
 			return
 		}

@@ -26,6 +26,8 @@ type World struct {
 	witness *Witness
 	belongs *belonging
 
+	releases releases
+
 	staged, installed, sentInVain int // snapshots
 	departed                      int // stores that left a shard for good
 	reformed                      int // generations behind the first
@@ -43,7 +45,7 @@ type World struct {
 func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	w := &World{
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d697275766f72)),
-		trace: trace, hash: fnvOffset,
+		trace: trace, hash: fnvOffset, releases: newReleases(seed),
 	}
 	crand.Reader = chance{rand.New(rand.NewPCG(seed, 0x72616674))}
 	w.shape = drawShape(w)

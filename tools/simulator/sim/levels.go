@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// releases decides which release each process runs. Half of the runs start at
+// the newest level. The others start at the first: every restart of a store or
+// driver may upgrade or downgrade it until the level is raised, whatever the plot.
+type releases struct {
+	// rng is separate, so that releases do not change the faults of a seed.
+	rng   *rand.Rand
+	level level.Level // in etcd
+	// finishing: only the newest release is started.
+	finishing bool
+}
+
+func newReleases(seed uint64) releases {
+	r := releases{rng: rand.New(rand.NewPCG(seed, 0x6c6576656c)), level: level.Newest}
+	if r.rng.IntN(2) == 0 {
+		r.level = level.First
+	}
+	return r
+}
+
+// next is the newest level of a process that starts now. Registration refuses
+// older releases after the raise, so none is started then.
+func (r *releases) next() level.Level {
+	if r.finishing || r.rng.IntN(4) > 0 {
+		return level.Newest
+	}
+	return r.level
+}
+
+// install gives a driver its release and its waiting time.
+func (r *releases) install(d *driver) {
+	d.view.SetDrivers([]cluster.Process{{Name: "driver", Start: d.number, Newest: r.next()}})
+	d.view.SetRaiseAfter(time.Duration(r.rng.IntN(600)) * time.Millisecond)
+}
+
+// raiseLevel raises the cluster's level when the view says so.
+func (d *driver) raiseLevel() {
+	w := d.pd.world
+	due := d.view.DueLevel(w.wallTime())
+	if !d.leads() || due <= w.releases.level {
+		return
+	}
+	for _, n := range w.nodes {
+		if n.newest < due {
+			w.fail("the level is raised to %d while store %v supports only %d", due, n.id, n.newest)
+		}
+	}
+	w.say("the cluster is at level %d", due)
+	w.releases.level = due
+	d.view.SetLevel(due)
+}
+
+// peerLevel stands in for the handshake between stores.
+func (w *World) peerLevel(id ident.StoreID) level.Level { return w.nodes[id-1].newest }
+
+// checkLevel fails the run if something is written that would prevent a rollback
+// before the raise (L11).
+func (w *World) checkLevel(what string, l level.Level) {
+	if l > w.releases.level {
+		w.fail("%s needs level %d, and the cluster is at level %d", what, l, w.releases.level)
+	}
+}
+
+// checkEntry holds an entry to the rules L2 and L5.
+func (w *World) checkEntry(h command.Header, d command.Decoder) {
+	w.checkLevel("an entry", h.Level)
+	needed := level.First
+	for c := new(command.Command); d.Next(c); {
+		needed = max(needed, c.Level())
+	}
+	if err := d.Err(); err != nil || needed != h.Level {
+		w.fail("an entry of level %d holds commands of level %d (%v)", h.Level, needed, err)
+	}
+}
+
+// shardsAtLevel reports whether all members have applied the cluster's level.
+func (w *World) shardsAtLevel() bool {
+	for i, members := range w.shape.members {
+		for _, m := range members {
+			for _, r := range w.nodes[m].reports() {
+				if r.Shard == uint64(i+1) && level.Of(r.Level) != w.releases.level {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// twoReleases restarts stores under load with either release, the last of them
+// close to the raise, and then upgrades all processes.
+func twoReleases(w *World) {
+	for range 2 + w.rng.IntN(5) {
+		n := pick(w, w.nodes...)
+		n.crash()
+		w.pass(w.between(0, 50*millisecond))
+		n.start()
+		w.pass(w.between(0, 300*millisecond))
+	}
+	w.releases.finishing = true
+	for _, n := range w.nodes {
+		if n.newest < level.Newest {
+			n.crash()
+			n.start()
+		}
+	}
+	w.pd.newest().dead = true
+	w.pd.succeed()
+	if !w.until(settlesIn, func() bool { return w.releases.level == level.Newest }) {
+		w.fail("the level is not raised %v after the upgrade", settlesIn)
+	}
+}
+
+// sequence is the part of a version that counts on from generation to generation.
+func (x *Witness) sequence(id ident.ShardID, version uint64) uint64 {
+	base := version &^ (1<<48 - 1) // of a shard that was created at the first level
+	for b := range x.versionBases[id] {
+		if b <= version {
+			base = max(base, b)
+		}
+	}
+	return version - base
+}
