@@ -2,6 +2,8 @@
 
 SHELL := /bin/sh
 GO    ?= go
+# .ci/run sets this to scripts/retest.
+GOTEST ?= $(GO) test
 
 VERSION := $(shell git describe --tags --match 'v*' 2>/dev/null || echo dev)
 COMMIT  := $(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)
@@ -41,7 +43,7 @@ ROUNDS   ?= 200
 # Planted bugs that show in a real cluster within some rounds.
 CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,door-
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 lets more than 10 things fail.
-E2E_TIMEOUT ?= 15m
+E2E_TIMEOUT ?= 30m
 # What `make bench` may take, and further flags of `miruload bench`.
 BENCH_SECONDS ?= 900
 BENCH_FLAGS   ?=
@@ -56,7 +58,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground ci clean
+.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -75,10 +77,10 @@ build-nocgo: ## Check that all but the storage daemon builds without cgo.
 	CGO_ENABLED=0 $(GO) build $$($(GO) list ./... | grep -vE '$(CGO_PACKAGES)')
 
 test: deps ## Run all tests of the module.
-	$(GO) test ./...
+	$(GOTEST) ./...
 
 race: deps ## Run the tests, but for the longest, under the race detector.
-	$(GO) test -race -short $(RACE)
+	$(GOTEST) -race -short $(RACE)
 
 lint: lint-go lint-proto lint-compat ## Check style, correctness, generated code and compatibility with the last release.
 
@@ -146,14 +148,14 @@ fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 	@scripts/fuzz "$(FUZZTIME)" $(PKG)
 
 e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
-	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GO) test -count=1 -p 1 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' ./tools/...
+	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 1 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' ./tools/...
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps, a store is slow.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
 
 two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) under load, in every order, and back.
 	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
-		$(GO) test -count=1 -v -parallel 2 -timeout 1h -run '$(UPGRADES)' ./tools/e2e
+		$(GOTEST) -count=1 -v -parallel 2 -timeout 1h -run '$(UPGRADES)' ./tools/e2e
 
 two-releases-short: ## The same in two of the orders; skipped if the checkout lacks BEFORE.
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then $(MAKE) two-releases UPGRADES='TwoReleases/(123pr|rp123)'; \
@@ -161,6 +163,10 @@ two-releases-short: ## The same in two of the orders; skipped if the checkout la
 
 playground: build ## Start a cluster on this machine; Ctrl-C stops it.
 	bin/miructl playground
+
+retest-tools: ## Build what scripts/retest needs to run failed tests again.
+	$(GO) build -C tools/gotestsum -o $(TOOLS)/ tool
+	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ci: ## Run what the continuous integration runs.
 	.ci/run

@@ -57,16 +57,16 @@ func TestAnswersAreTrueInAStorm(t *testing.T) {
 		case err == nil:
 			acknowledged++
 			if applied != 1 {
-				t.Errorf("%s was acknowledged and applied %d times", key, applied)
+				t.Errorf("safety violation: %s was acknowledged and applied %d times", key, applied)
 			}
 		case errors.Is(err, client.ErrRefused):
 			if applied != 0 {
-				t.Errorf("%s was refused (%v) and applied %d times", key, err, applied)
+				t.Errorf("safety violation: %s was refused (%v) and applied %d times", key, err, applied)
 			}
 		default:
 			unknown++
 			if applied > 1 {
-				t.Errorf("%s is unknown (%v) and was applied %d times", key, err, applied)
+				t.Errorf("safety violation: %s is unknown (%v) and was applied %d times", key, err, applied)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func TestKilledWriter(t *testing.T) {
 			case word == "committed":
 				committed = number
 			case number <= newest:
-				t.Fatalf("round %d: serial %d was given after %d", round, number, newest)
+				t.Fatalf("safety violation: round %d: serial %d was given after %d", round, number, newest)
 			default:
 				newest = number
 			}
@@ -66,7 +66,7 @@ func survived(t *testing.T, dir string, committed int) int {
 		t.Fatal(err)
 	}
 	if n != committed && n != committed+1 {
-		t.Fatalf("%d batches survived, the writer committed %d", n, committed)
+		t.Fatalf("safety violation: %d batches survived, the writer committed %d", n, committed)
 	}
 	return n
 }

@@ -268,7 +268,7 @@ func TestAKilledProcessLosesNothingThatItPublished(t *testing.T) {
 		boot += 2
 		d, before, err := resume(dir, boot-1, seed)
 		if err != nil {
-			t.Fatalf("round %d: before: %v", round, err)
+			t.Fatalf("safety violation: round %d: before: %v", round, err)
 		}
 		d.Close()
 		said.begun.Store(0)
@@ -278,7 +278,7 @@ func TestAKilledProcessLosesNothingThatItPublished(t *testing.T) {
 
 		d, after, err := resume(dir, boot+1, seed)
 		if err != nil {
-			t.Fatalf("round %d: after turn %d: %v", round, said.done.Load(), err)
+			t.Fatalf("safety violation: round %d: after turn %d: %v", round, said.done.Load(), err)
 		}
 		d.Close()
 		boot++
@@ -359,7 +359,7 @@ func check(t *testing.T, round int, said *progress, model, found *script) int {
 			return 1
 		}
 	}
-	t.Fatalf("round %d: %d turns were begun and %d published: %s", round, begun, done, d)
+	t.Fatalf("safety violation: round %d: %d turns were begun and %d published: %s", round, begun, done, d)
 	return 0
 }
 

@@ -228,7 +228,7 @@ func TestSyncAlwaysKeepsWhatWasAnswered(t *testing.T) {
 	e := c.stop(leader).MachineCrash(0)
 	c.start(leader, e)
 	if at := c.stores[leader].hosted[1].machine.State().Sequence; at < 20 {
-		t.Fatalf("the store that answered 20 writes has %d of them after it lost its power", at)
+		t.Fatalf("safety violation: the store that answered 20 writes has %d of them after it lost its power", at)
 	}
 }
 

@@ -277,7 +277,7 @@ func (r *reading) judge(what string, notBefore time.Time, values ...[]byte) {
 	least := r.panel.ackedBy(notBefore)
 	moment, err := r.panel.moment(values...)
 	if err != nil || moment < least {
-		r.panel.cluster.t.Errorf("%s shows moment %d, %v; %d had long been acknowledged", what, moment, err, least)
+		r.panel.cluster.t.Errorf("safety violation: %s shows moment %d, %v; %d had long been acknowledged", what, moment, err, least)
 		r.halt.Store(true)
 	}
 }

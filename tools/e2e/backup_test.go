@@ -50,11 +50,11 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	to.ctl("backup", "restore", dir)
 	restored := to.held()
 	if len(restored) != made.Keys {
-		t.Errorf("%d keys of %d came back", len(restored), made.Keys)
+		t.Errorf("safety violation: %d keys of %d came back", len(restored), made.Keys)
 	}
 	for key, want := range still {
 		if got := restored[key]; !bytes.Equal(got.Value, want.Value) || !got.Expiry.Equal(want.Expiry) {
-			t.Fatalf("key %q has %d bytes and expires at %v, want %d and %v", key, len(got.Value), got.Expiry, len(want.Value), want.Expiry)
+			t.Fatalf("safety violation: key %q has %d bytes and expires at %v, want %d and %v", key, len(got.Value), got.Expiry, len(want.Value), want.Expiry)
 		}
 	}
 	for key, r := range restored {
@@ -63,7 +63,7 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 			continue
 		}
 		if _, err := fmt.Sscan(string(r.Value), &n); err != nil || n%500 != of || n > last {
-			t.Errorf("key %q has %q, which was not written by then: the last was %d", key, r.Value, last)
+			t.Errorf("safety violation: key %q has %q, which was not written by then: the last was %d", key, r.Value, last)
 		}
 	}
 	to.refuses(6, "holds keys", "backup", "restore", dir)

@@ -208,7 +208,7 @@ func TestEndToEndARouterDiesAndServesAgain(t *testing.T) {
 	eventually(t, 10*time.Second, "the open client to be served", func() error {
 		record, found, err := kv.Get(ctx, []byte("before"))
 		if err == nil && (!found || string(record.Value) != "1") {
-			t.Fatalf("found %v, %q", found, record.Value)
+			t.Fatalf("safety violation: found %v, %q", found, record.Value)
 		}
 		return err
 	})

@@ -117,7 +117,7 @@ func (n *count) check(t *testing.T, kv *client.Client) {
 		slices.Sort(sums)
 		for i, sum := range sums {
 			if sum != int64(i+1) {
-				t.Errorf("counter %d: the sums that were told are not 1 to %d: %d stands in place %d", tally, len(sums), sum, i+1)
+				t.Errorf("safety violation: counter %d: the sums that were told are not 1 to %d: %d stands in place %d", tally, len(sums), sum, i+1)
 				break
 			}
 		}
@@ -127,12 +127,12 @@ func (n *count) check(t *testing.T, kv *client.Client) {
 		}
 		value, err := strconv.ParseInt(string(record.Value), 10, 64)
 		if err != nil || value != int64(len(sums)) {
-			t.Errorf("counter %d holds %q after %d increments", tally, record.Value, len(sums))
+			t.Errorf("safety violation: counter %d holds %q after %d increments", tally, record.Value, len(sums))
 		}
 		held += value
 	}
 	if held != n.total.Load() {
-		t.Errorf("the counters hold %d together, after %d increments", held, n.total.Load())
+		t.Errorf("safety violation: the counters hold %d together, after %d increments", held, n.total.Load())
 	}
 }
 

@@ -276,7 +276,7 @@ func (c *cluster) scansLike(input records) {
 		c.t.Fatalf("kv scan: %v\n%s", err, out)
 	}
 	if out, err := exec.Command("cmp", sorted, scanned).CombinedOutput(); err != nil {
-		c.t.Errorf("kv scan does not print what sort makes of the file: %v\n%s", err, out)
+		c.t.Errorf("safety violation: kv scan does not print what sort makes of the file: %v\n%s", err, out)
 	}
 	c.t.Logf("sort, kv scan and cmp took %v", time.Since(begin).Round(time.Millisecond))
 }

@@ -68,7 +68,7 @@ func TestEndToEndAllDoorsLeadToTheSameData(t *testing.T) {
 		}
 	}
 	if findings := h.Judge(time.Minute); len(findings) > 0 {
-		t.Errorf("%+v", findings)
+		t.Errorf("safety violation: %+v", findings)
 	}
 	for _, d := range opened {
 		if c := h.Counts()[d.Name()]; c.Acknowledged < 500 || c.Unknown+c.Refused > 0 {
