@@ -28,6 +28,7 @@ func (a *admin) do(ctx context.Context, what func(*keeper) error) error {
 		if k.placing.picture == nil {
 			return errNoPicture
 		}
+		k.refresh()
 		return what(k)
 	})
 	if err != nil {
@@ -45,10 +46,11 @@ func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersReques
 			running[op.By]++
 		}
 		for _, s := range schedule.All() {
-			resp.Schedulers = append(resp.Schedulers, &pdpb.Scheduler{
-				Name: s.Name, About: s.About, Running: running[s.Name],
-				Paused: k.paused(s.Name), PausedUntilMs: k.placing.steering.Paused[s.Name],
-			})
+			listed := &pdpb.Scheduler{Name: s.Name, About: s.About, Running: running[s.Name], Paused: k.paused(s.Name)}
+			if listed.Paused {
+				listed.PausedUntilMs = k.placing.steering.Paused[s.Name]
+			}
+			resp.Schedulers = append(resp.Schedulers, listed)
 		}
 		if k.paused(everything) {
 			resp.Halted = "a person halted all schedulers; operators under way go on"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/operator"
@@ -102,8 +103,9 @@ func (k *keeper) wantedLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardReques
 // warn says that repair will undo what makes more or fewer voters than wanted.
 func (k *keeper) warn(voters int) []string {
 	if wanted := k.placing.rules.Replicas; voters != wanted && !k.paused("repair") && !k.paused(everything) {
-		return []string{fmt.Sprintf("%d replicas are wanted, so the scheduler repair will undo this: "+
-			"pause it (miructl scheduler pause repair), or want more (miructl config set placement.replicas)", wanted)}
+		return []string{fmt.Sprintf("%s wanted, so the scheduler repair will undo this: "+
+			"pause it (miructl scheduler pause repair), or want more (miructl config set placement.replicas)",
+			plural.Choose(wanted, "replica is", "replicas are"))}
 	}
 	return nil
 }

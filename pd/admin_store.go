@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -22,6 +22,7 @@ import (
 func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	resp := &pdpb.SteerStoreResponse{}
 	err := a.do(ctx, func(k *keeper) (err error) {
+		k.repaint(time.Now()) // the store may have registered a moment ago
 		id := ident.StoreID(req.Store)
 		info := k.placing.picture.Store(id)
 		if info == nil {
@@ -36,7 +37,7 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 		case pdpb.StoreAction_STORE_ACTION_REMOVE:
 			resp.Statement, change, err = k.remove(info)
 		case pdpb.StoreAction_STORE_ACTION_LABEL:
-			resp.Statement, change = relabel(info, req.Labels)
+			resp.Statement, change = relabel(info, k.placing.rules, req.Labels)
 		case pdpb.StoreAction_STORE_ACTION_WEIGH:
 			resp.Statement, change, err = weigh(info, req.Weight)
 		default:
@@ -62,10 +63,8 @@ func (k *keeper) changeStore(ctx context.Context, id ident.StoreID, change func(
 		k.stale = true // its outcome may be unknown
 		return err
 	}
-	k.see(func(v *cluster.View) {
-		v.PromiseStore(store.Store, uint64(store.Revision))
-		k.placing.picture = v.Picture(time.Now())
-	})
+	k.see(func(v *cluster.View) { v.PromiseStore(store.Store, uint64(store.Revision)) })
+	k.repaint(time.Now())
 	k.log.Info("a person changed a store", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
 	k.announce()
 	return nil
@@ -80,14 +79,14 @@ func (k *keeper) drain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) e
 	}
 	left := k.left(info.ID)
 	notes := []string{
-		fmt.Sprintf("store %v is drained of %d replicas, %s; new ones come to it no more", info.ID, left.ReplicasLeft, humanize.IBytes(left.BytesLeft)),
+		fmt.Sprintf("store %v is draining: %s, %s to move; it gets no new replicas", info.ID, plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft)),
 		fmt.Sprintf("`miructl op watch` shows how far it is; `miructl store undrain %v` calls it off", info.ID),
 	}
 	return notes, func(s *metapb.Store) error { return turn(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
 }
 
 func undrain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
-	return []string{fmt.Sprintf("store %v is drained no more; it gets its share again", info.ID)},
+	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)},
 		func(s *metapb.Store) error { return turn(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
@@ -105,8 +104,11 @@ func turn(s *metapb.Store, to metapb.StoreState) error {
 // come back.
 func (k *keeper) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
 	left := k.left(info.ID)
+	if info.Connected() && info.Absent && !left.Empty {
+		return nil, nil, meta.Refuse("store %v has only just disconnected and may be restarting: try again in %v", info.ID, k.placing.rules.DisconnectedAfter)
+	}
 	if info.Connected() && !left.Empty {
-		return nil, nil, meta.Refuse("store %v runs and has %d replicas: drain it first (miructl store drain %v)", info.ID, left.ReplicasLeft, info.ID)
+		return nil, nil, meta.Refuse("store %v runs and has %s: drain it first (miructl store drain %v)", info.ID, plural.Of(left.ReplicasLeft, "replica"), info.ID)
 	}
 	// A driver that has just taken over knows nothing of a store that runs.
 	if why := k.placing.picture.Obstacle; why != "" && !left.Empty {
@@ -125,7 +127,7 @@ func (k *keeper) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) 
 	}
 	says := []string{fmt.Sprintf("store %v is removed for good: its data directory is refused from now on", info.ID)}
 	if left.ReplicasLeft > 0 {
-		says = append(says, fmt.Sprintf("its %d replicas are rebuilt elsewhere at once", left.ReplicasLeft))
+		says = append(says, fmt.Sprintf("its %s rebuilt elsewhere at once", plural.Choose(left.ReplicasLeft, "replica is", "replicas are")))
 	}
 	return says, func(s *metapb.Store) error {
 		s.State = metapb.StoreState_STORE_STATE_REMOVED
@@ -135,13 +137,19 @@ func (k *keeper) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) 
 
 const maxLabels = 32
 
-func relabel(info *cluster.StoreInfo, labels map[string]string) ([]string, func(*metapb.Store) error) {
-	var words []string
+func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]string) ([]string, func(*metapb.Store) error) {
+	var said []string
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
-		words = append(words, name+"="+labels[name])
+		switch unread := rules.Unread(name); {
+		case labels[name] == "":
+			said = append(said, fmt.Sprintf("store %v has no label %s now", info.ID, name))
+		case unread != "":
+			said = append(said, fmt.Sprintf("%s=%s is stored for store %v and has no effect: %s", name, labels[name], info.ID, unread))
+		default:
+			said = append(said, fmt.Sprintf("%s=%s is set for store %v and overrides its --label", name, labels[name], info.ID))
+		}
 	}
-	said := fmt.Sprintf("%s: this counts for store %v, over what it says itself", strings.Join(words, " "), info.ID)
-	return []string{said}, func(s *metapb.Store) error {
+	return said, func(s *metapb.Store) error {
 		for name, value := range labels {
 			if name == "" || len(name) > 64 || len(value) > 256 {
 				return meta.Refuse("label %q=%q: a name of 1 to 64 bytes and a value of at most 256, please", name, value)

@@ -70,12 +70,12 @@ func TestALabelThatIsTakenAwayIsGone(t *testing.T) {
 	for i := range 2 * maxLabels {
 		name := fmt.Sprintf("label-%d", i)
 		for _, value := range []string{"x", ""} {
-			said, change := relabel(&cluster.StoreInfo{ID: 1}, map[string]string{name: value, "zone": ""})
+			said, change := relabel(&cluster.StoreInfo{ID: 1}, newPlacing().rules, map[string]string{name: value, "zone": ""})
 			if err := change(s); err != nil {
 				t.Fatal(err)
 			}
-			if want := name + "=" + value + " zone=: "; !strings.HasPrefix(said[0], want) {
-				t.Fatalf("%q does not begin with %q", said[0], want)
+			if len(said) != 2 || !strings.Contains(said[0], name) || said[1] != "store 1 has no label zone now" {
+				t.Fatalf("it says %q", said)
 			}
 		}
 	}

@@ -3,6 +3,8 @@ package pd
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -24,6 +26,7 @@ func (k *keeper) resteer(ctx context.Context, change func(*pdpb.Steering) error)
 		return err
 	}
 	k.steer(steered)
+	k.repaint(time.Now())
 	return nil
 }
 
@@ -88,7 +91,8 @@ func (k *keeper) drainFindings() []cluster.Finding {
 // steeringFindings remind of what a person stopped.
 func (k *keeper) steeringFindings(now time.Time) []cluster.Finding {
 	var found []cluster.Finding
-	for name, until := range k.placing.steering.GetPaused() {
+	pauses := k.placing.steering.GetPaused()
+	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		if !k.paused(name) {
 			continue
 		}
@@ -96,7 +100,7 @@ func (k *keeper) steeringFindings(now time.Time) []cluster.Finding {
 		if name == everything {
 			what, remedy = "all schedulers are halted", "miructl unhalt"
 		}
-		if until > 0 {
+		if until := pauses[name]; until > 0 {
 			what += " for another " + time.UnixMilli(until).Sub(now).Round(time.Second).String()
 		}
 		found = append(found, cluster.Finding{What: what, Todo: "nothing is done for it meanwhile; `" + remedy + "` lets it go on"})

@@ -22,7 +22,7 @@ type metrics struct {
 	pass                           prometheus.Histogram
 	watchers                       prometheus.Gauge
 
-	leader, stores, shards, routers, findings *prometheus.Desc
+	leader, stores, shards, routers, findings, actions *prometheus.Desc
 }
 
 func newMetrics(s *Server) *metrics {
@@ -63,6 +63,7 @@ func newMetrics(s *Server) *metrics {
 		shards:   desc("shards", "Shards: all, with_leader, fully_replicated.", "which"),
 		routers:  desc("routers", "Attached routers."),
 		findings: desc("findings", "Findings that a person should read in the cluster's status."),
+		actions:  desc("findings_action_required", "Findings that require action or report an outage."),
 	}
 	// A counter that does not start at 0 shows no increase for its first event.
 	m.reformed.WithLabelValues("none")
@@ -75,7 +76,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, c := range m.counted() {
 		c.Describe(ch)
 	}
-	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.findings} {
+	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.findings, m.actions} {
 		ch <- d
 	}
 }
@@ -90,18 +91,16 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- gauge(m.leader, 0)
 		return
 	}
-	var status *pdpb.ClusterStatusResponse
+	status := m.server.clusterStatus(t.ctx, t)
 	var stores []*pdpb.StoreStatus
-	t.see(func(v *cluster.View) {
-		now := time.Now()
-		status, stores = v.Status(now), v.StoreStatuses(now)
-	})
+	t.see(func(v *cluster.View) { stores = v.StoreStatuses(time.Now()) })
 	ch <- gauge(m.leader, 1)
 	ch <- gauge(m.shards, int(status.ShardsTotal), "all")
 	ch <- gauge(m.shards, int(status.ShardsWithLeader), "with_leader")
 	ch <- gauge(m.shards, int(status.ShardsFullyReplicated), "fully_replicated")
 	ch <- gauge(m.routers, len(status.Routers))
 	ch <- gauge(m.findings, len(status.Findings))
+	ch <- gauge(m.actions, actionRequired(status))
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}

@@ -40,6 +40,8 @@ type placing struct {
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
+	// nextRefresh is the earliest time at which a query takes a new picture.
+	nextRefresh time.Time
 	// farewells are the fences under which stores leave shards.
 	farewells map[ident.ShardID]farewell
 	// drains is what each drained store had when its drain was first seen.
@@ -214,11 +216,7 @@ func (k *keeper) pass(ctx context.Context, now time.Time) error {
 	}
 	k.metrics.pass.Observe(time.Since(began).Seconds())
 	k.noteDrains(now)
-	findings := append(k.steeringFindings(now), schedule.Findings(in)...)
-	findings = append(findings, k.settingFindings()...)
-	findings = append(findings, k.drainFindings()...)
-	findings = append(findings, k.wishFindings(now)...)
-	k.placementFindings.Store(&findings)
+	k.review(now)
 	return nil
 }
 

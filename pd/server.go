@@ -114,6 +114,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return s.lead(ctx)
 	})
 	group.Go(func() error { return s.watchMember(ctx) })
+	group.Go(func() error { return s.watchDisk(ctx) })
 	group.Go(func() error {
 		<-ctx.Done()
 		s.stop(&atEtcd)

@@ -96,19 +96,12 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 }
 
 // ClusterStatus implements pdpb.PDServer.
-func (s *service) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
+func (s *service) ClusterStatus(ctx context.Context, _ *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
 	t, err := s.leading()
 	if err != nil {
 		return nil, err
 	}
-	var status *pdpb.ClusterStatusResponse
-	t.see(func(v *cluster.View) { status = v.Status(time.Now()) })
-	if found := t.placementFindings.Load(); found != nil {
-		cluster.Tell(status, *found)
-	}
-	cluster.Tell(status, s.server.findDrivers())
-	status.PdLeader = s.server.Addr()
-	return status, nil
+	return s.server.clusterStatus(ctx, t), nil
 }
 
 // ListStores implements pdpb.PDServer.

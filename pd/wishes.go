@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/operator"
@@ -111,7 +112,8 @@ func (k *keeper) wishFindings(now time.Time) []cluster.Finding {
 		return nil
 	}
 	return []cluster.Finding{{
-		What: fmt.Sprintf("%d changes that a person asked for wait, one of them for shard %d: %v", len(idle), idle[0].Shard, wishOf(idle[0])),
+		What: fmt.Sprintf("%s; the first is for shard %d: %v",
+			plural.Choose(len(idle), "requested change waits", "requested changes wait"), idle[0].Shard, wishOf(idle[0])),
 		Todo: fmt.Sprintf("`miructl scheduler why shard %d` says why; `miructl op cancel --shard %d` forgets it", idle[0].Shard, idle[0].Shard),
 	}}
 }

@@ -3,7 +3,7 @@ groups:
   - name: miruvor
     rules:
       - alert: MiruvorNeedsYou
-        expr: max(miruvor_pd_findings) > 0
+        expr: (max(miruvor_pd_findings_action_required) or max(miruvor_pd_findings)) > 0 # older releases have only the second
         for: 1m
         annotations:
           summary: "{{ $value }} findings: miructl cluster health names them"

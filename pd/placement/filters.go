@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -70,7 +71,7 @@ var reachFilter = filter{
 	"reach",
 	func(s *Scene, _ *Question, at int) bool { return s.Accounts[at].Shunned },
 	func(s *Scene, _ *Question, at int) string {
-		return fmt.Sprintf("what was to go there did not arrive, %d times in a row: can the other stores reach it? It is tried again in some minutes", s.Accounts[at].Misses)
+		return fmt.Sprintf("what was to go there did not arrive, %s in a row: can the other stores reach it? It is tried again in some minutes", plural.Of(s.Accounts[at].Misses, "time"))
 	},
 }
 
@@ -130,9 +131,9 @@ var replicasFilter = filter{
 	func(s *Scene, _ *Question, at int) string {
 		has, own := s.replicas(at)
 		if own > 0 && own < s.Rules.StoreReplicas {
-			return fmt.Sprintf("it has %d replicas and takes at most %d (miruvor-kvnode --max-replicas)", has, own)
+			return fmt.Sprintf("it has %s and takes at most %d (miruvor-kvnode --max-replicas)", plural.Of(has, "replica"), own)
 		}
-		return fmt.Sprintf("it has %d replicas, at most %d are wanted on a store", has, s.Rules.StoreReplicas)
+		return fmt.Sprintf("it has %s, and placement.store-replicas is %d", plural.Of(has, "replica"), s.Rules.StoreReplicas)
 	},
 }
 
@@ -167,7 +168,7 @@ var incomingFilter = filter{
 		return s.Accounts[at].Incoming >= q.limit(s.Rules.StoreIncoming)
 	},
 	func(s *Scene, q *Question, at int) string {
-		return fmt.Sprintf("%d states are on their way to it, at most %d for this purpose", s.Accounts[at].Incoming, q.limit(s.Rules.StoreIncoming))
+		return fmt.Sprintf("it is receiving %s, at most %d for this purpose", plural.Of(s.Accounts[at].Incoming, "snapshot"), q.limit(s.Rules.StoreIncoming))
 	},
 }
 
@@ -210,6 +211,6 @@ var transfersFilter = filter{
 		return s.Accounts[at].Transfers >= q.limit(s.Rules.StoreTransfers)
 	},
 	func(s *Scene, q *Question, at int) string {
-		return fmt.Sprintf("%d leaderships are on their way to or from it, at most %d for this purpose", s.Accounts[at].Transfers, q.limit(s.Rules.StoreTransfers))
+		return fmt.Sprintf("it takes part in %s, at most %d for this purpose", plural.Of(s.Accounts[at].Transfers, "leader transfer"), q.limit(s.Rules.StoreTransfers))
 	},
 }

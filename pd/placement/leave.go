@@ -7,6 +7,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
@@ -29,11 +30,12 @@ func CanDrain(p *cluster.Picture, r Rules, id ident.StoreID) error {
 		}
 	}
 	if s.Wanted() < most {
-		apart := ""
+		places := s.topology.places(func(at int) bool { return without.Stores[at].MayHost() }, len(p.Stores))
+		left := plural.Of(places, "store")
 		if r.Isolation != "" {
-			apart = " apart by " + r.Isolation
+			left = plural.Of(places, "value") + " of the label " + r.Isolation
 		}
-		return fmt.Errorf("shards have %d replicas, and without store %v there is room%s for %d: add a store first", most, id, apart, s.Wanted())
+		return fmt.Errorf("shards have %s, and without store %v only %s would be left: add a store first", plural.Of(most, "replica"), id, left)
 	}
 	return s.roomFor(at)
 }

@@ -40,11 +40,11 @@ func TestEachFilterRefusesAndSaysWhy(t *testing.T) {
 		{"reach", "did not arrive, 3 times in a row", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].Misses, s.Accounts[1].Shunned = 3, true }},
 		{"slow", "its writes take far longer", func(_ *Scene, s *cluster.StoreInfo) { s.Slow = true }},
 		{"weight", "its weight is 0", func(_ *Scene, s *cluster.StoreInfo) { s.Weight = 0 }},
-		{"replicas", "it has 256 replicas, at most 256", func(_ *Scene, s *cluster.StoreInfo) { s.Replicas = 256 }},
+		{"replicas", "it has 256 replicas, and placement.store-replicas is 256", func(_ *Scene, s *cluster.StoreInfo) { s.Replicas = 256 }},
 		{"replicas", "it has 16 replicas and takes at most 16 (miruvor-kvnode --max-replicas)", func(_ *Scene, s *cluster.StoreInfo) { s.Replicas, s.MaxReplicas = 16, 16 }},
 		{"disk", "its disk of 100 GiB would be 90 % full, the stop is at 85 %", func(_ *Scene, s *cluster.StoreInfo) { s.AvailableBytes = 20 << 30 }},
 		{"disk", "would be 90 % full", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].IncomingBytes = 30 << 30 }},
-		{"limit", "2 states are on their way to it, at most 2 for this purpose", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].Incoming = 2 }},
+		{"limit", "it is receiving 2 snapshots, at most 2 for this purpose", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].Incoming = 2 }},
 		{"isolation", "it shares zone=a with store 1", func(s *Scene, _ *cluster.StoreInfo) { s.topology.level, s.Rules.Isolation = 0, "zone" }},
 		{"", "", func(*Scene, *cluster.StoreInfo) {}},
 	} {

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/operator"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -70,7 +71,7 @@ func explainDrainOf(ps *pass, at int) {
 		return
 	}
 	hosted, _ := ps.shardsOf()
-	ps.say("it is being drained: %d replicas are left, %d operators take them away", len(hosted[at]), ps.leaving(store.ID))
+	ps.say("it is being drained: %s left, %s under way", plural.Of(len(hosted[at]), "replica"), plural.Of(ps.leaving(store.ID), "move"))
 	for _, i := range hosted[at] {
 		if !ps.busy[i] {
 			ps.say("shard %v waits:", ps.Shards[i].ID)

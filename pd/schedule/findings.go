@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
@@ -39,7 +40,8 @@ func (ps *pass) findUnplaceable() []cluster.Finding {
 		return nil
 	}
 	return []cluster.Finding{{
-		What: fmt.Sprintf("%s%d shards have fewer live voters than %d, and no store can take another", least, short, ps.Rules.Replicas),
+		What: fmt.Sprintf("%s%s fewer live voters than %d, and no store can take another",
+			least, plural.Choose(short, "shard has", "shards have"), ps.Rules.Replicas),
 		Todo: fmt.Sprintf("add a store, or see `miructl scheduler why shard %v`", first),
 	}}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/operator"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -110,8 +111,8 @@ func (ps *pass) evenOut(source int) bool {
 	chain := ps.chain(source)
 	for _, h := range chain {
 		to := operator.Of(&ps.Shards[h.shard]).LedBy(ps.Stores[h.to].ID)
-		if !ps.add(h.shard, to, false, "store %v leads %d shards, store %v %d",
-			ps.Stores[h.from].ID, ps.Accounts[h.from].Leaders, ps.Stores[h.to].ID, ps.Accounts[h.to].Leaders) {
+		if !ps.add(h.shard, to, false, "store %v leads %s, store %v %d",
+			ps.Stores[h.from].ID, plural.Of(ps.Accounts[h.from].Leaders, "shard"), ps.Stores[h.to].ID, ps.Accounts[h.to].Leaders) {
 			return false
 		}
 	}
@@ -176,7 +177,7 @@ func explainLeaders(ps *pass, sh *cluster.ShardInfo) {
 		return
 	}
 	i, from := ps.index(sh), ps.Place(sh.Leader.Store())
-	ps.say("store %v leads it and %d shards in all", sh.Leader.Store(), ps.Accounts[from].Leaders)
+	ps.say("store %v leads it and %s in all", sh.Leader.Store(), plural.Of(ps.Accounts[from].Leaders, "shard"))
 	ps.show(func() []placement.Verdict { return ps.LeaderVerdicts(&placement.Question{Shard: sh}) })
 	for _, at := range ps.heirs(i) {
 		verdict := "too few less"
@@ -192,7 +193,7 @@ func explainLeadersOf(ps *pass, at int) {
 	for i := range ps.Accounts {
 		sum += ps.Accounts[i].Leaders
 	}
-	ps.say("it leads %d of %d shards, its weight is %v", ps.Accounts[at].Leaders, sum, ps.Stores[at].Weight)
+	ps.say("it leads %d of %s, its weight is %v", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.Stores[at].Weight)
 	if chain := ps.chain(at); len(chain) > 0 {
 		var via []ident.StoreID
 		for _, h := range chain {

@@ -64,7 +64,10 @@ func cancelOp(e *env) *cobra.Command {
 				if err := pd.Placement().CancelOperator(ctx, req); err != nil {
 					return e.explain(err)
 				}
-				return nil
+				if shard != 0 {
+					return e.showStatement(cmd, fmt.Sprintf("the change of shard %d is cancelled", shard))
+				}
+				return e.showStatement(cmd, fmt.Sprintf("operator %d is cancelled", req.Number))
 			})
 		},
 	}
@@ -296,7 +299,7 @@ func (d drainView) text() string {
 	if d.Empty {
 		return fmt.Sprintf("store %d is empty: switch it off, then miructl store remove %d", d.Store, d.Store)
 	}
-	text := fmt.Sprintf("store %d is drained: %d replicas, %s left", d.Store, d.ReplicasLeft, bytesText(d.BytesLeft))
+	text := fmt.Sprintf("store %d is draining: %d replicas, %s left", d.Store, d.ReplicasLeft, bytesText(d.BytesLeft))
 	if d.LeftMs > 0 {
 		text += fmt.Sprintf(", about %v", (time.Duration(d.LeftMs) * time.Millisecond).Round(time.Second))
 	}

@@ -105,13 +105,29 @@ func steerScheduler(e *env, use, short string, request func(name string) *pdpb.S
 			name = args[0]
 		}
 		return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-			if err := pd.Placement().SteerScheduler(ctx, request(name)); err != nil {
+			req := request(name)
+			if err := pd.Placement().SteerScheduler(ctx, req); err != nil {
 				return e.explain(err)
 			}
-			return nil
+			return e.showStatement(cmd, confirmSteering(req))
 		})
 	}
 	return c
+}
+
+func confirmSteering(req *pdpb.SteerSchedulerRequest) string {
+	paused, resumed, undo := "all schedulers are halted", "the schedulers are no longer halted", "unhalt"
+	if req.Name != "" {
+		subject := "the scheduler " + req.Name
+		paused, resumed, undo = subject+" is paused", subject+" is no longer paused", "scheduler resume "+req.Name
+	}
+	switch {
+	case !req.Pause:
+		return resumed
+	case req.ForMs > 0:
+		return fmt.Sprintf("%s for %v", paused, time.Duration(req.ForMs)*time.Millisecond)
+	}
+	return paused + " until `miructl " + undo + "`"
 }
 
 type schedulersView struct {
@@ -144,6 +160,8 @@ func (v schedulersView) show(out io.Writer) {
 		state := "plans"
 		if s.Paused {
 			state = "paused"
+		} else if v.Halted != "" {
+			state = "halted"
 		}
 		if s.PausedUntil != "" {
 			state += " until " + s.PausedUntil

@@ -254,6 +254,7 @@ func viewLoads(all []*pdpb.StoreLoad) []loadView {
 func (v planView) show(out io.Writer) {
 	if len(v.Moves) == 0 {
 		fmt.Fprintln(out, "Nothing would move.")
+		fmt.Fprintln(out, "A store that is still starting does not count yet; it gets its share once `miructl store ls` shows it as up.")
 	} else {
 		var rows []table.Row
 		for _, m := range v.Moves {

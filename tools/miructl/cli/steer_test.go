@@ -125,6 +125,11 @@ func TestVerbsOfPlacementForPeople(t *testing.T) {
 		{"shard transfer-leader 7", []string{"operator 12, shard 7"}},
 		{"shard rebalance --dry-run", []string{"store 3 carries more", "8 -> 7", "6 -> 7"}},
 		{"op ls", []string{"1/2 add learner on store 4", "1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left", "shard 9: move from store 1 to store 4", "5 replicas, 3.0 MiB left, about 1m1s", "store 3 is empty: switch it off"}},
+		{"op cancel 12", []string{"operator 12 is cancelled"}},
+		{"halt --for 30s", []string{"all schedulers are halted for 30s"}},
+		{"unhalt", []string{"no longer halted"}},
+		{"scheduler pause hot", []string{"hot is paused until `miructl scheduler resume hot`"}},
+		{"scheduler resume hot", []string{"hot is no longer paused"}},
 		{"op history", []string{"timed out", "2.5s"}},
 		{"scheduler ls", []string{"balance", "paused", "evens out"}},
 		{"scheduler why shard 7", []string{"repair", "looks for a store", "store 4 may", "store 5 no (disk): it is full"}},
@@ -189,6 +194,14 @@ func TestVerbsOfPlacementAskWhatTheySay(t *testing.T) {
 		if said != want {
 			t.Errorf("%s asked %q, not %q", args, said, want)
 		}
+	}
+}
+
+func TestNoSchedulerPlansDuringAHalt(t *testing.T) {
+	pd := twoShards().start(t)
+	pd.placement.halted = "on request"
+	if out := pd.run("scheduler", "ls").out; !strings.Contains(out, "halted") || strings.Contains(out, "plans") {
+		t.Error(out)
 	}
 }
 

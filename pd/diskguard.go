@@ -1,0 +1,62 @@
+package pd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta/etcd"
+)
+
+const (
+	// diskFullBytes is the free space below which a placement driver stops, because
+	// etcd panics when a write fails.
+	diskFullBytes = 8 << 20
+	// diskLowBytes is room for two files of etcd's log.
+	diskLowBytes = 128 << 20
+)
+
+// watchDisk returns an error when the disk of the embedded etcd is about to be full.
+func (s *Server) watchDisk(ctx context.Context) error {
+	if s.member == nil {
+		return nil
+	}
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		if space, err := diskspace.Of(s.config.DataDir); err == nil && space.Below(diskFullBytes) {
+			err := fmt.Errorf("%w: %s has %d MiB free: make room on its file system, then start again",
+				etcd.ErrDiskFull, s.config.DataDir, space.FreeBytes>>20)
+			s.log.Error("stopping", "cause", err) // now, because etcd may not survive its last writes
+			return err
+		}
+	}
+}
+
+// findLowDisk reports a data directory of this placement driver that is almost full or gone.
+func (s *Server) findLowDisk() []cluster.Finding {
+	if s.member == nil {
+		return nil
+	}
+	switch space, err := diskspace.Of(s.config.DataDir); {
+	case err != nil:
+		return []cluster.Finding{{
+			What: fmt.Sprintf("the data directory of placement driver %s is gone or unreadable: %v", s.config.Name, err),
+			Todo: "put it back, or add another placement driver (miruvor-pd --join) before this one stops",
+		}}
+	case space.Below(diskLowBytes):
+		return []cluster.Finding{{
+			What: fmt.Sprintf("the disk of placement driver %s is almost full: %s has %d MiB free, and it stops below %d MiB",
+				s.config.Name, s.config.DataDir, space.FreeBytes>>20, diskFullBytes>>20),
+			Todo: "make room on that file system",
+		}}
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package placement
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// storesLabelled has one store for each text, with the labels that the text names.
+func storesLabelled(names ...string) *cluster.Picture {
+	var p cluster.Picture
+	for i, text := range names {
+		s := cluster.StoreInfo{ID: ident.StoreID(i + 1), State: metapb.StoreState_STORE_STATE_UP, Weight: 1, Labels: map[string]string{}}
+		for name := range strings.FieldsSeq(text) {
+			s.Labels[name] = "x"
+		}
+		p.Stores = append(p.Stores, s)
+	}
+	return cluster.NewPicture(p)
+}
+
+func TestLabelsWithoutEffectAndMissingLabelsAreReported(t *testing.T) {
+	for _, c := range []struct {
+		stores    []string
+		isolation string
+		want      []string
+	}{
+		{stores: []string{"", ""}},
+		{stores: []string{"zone host", "zone host"}, isolation: "zone"},
+		{stores: []string{"zone", "Zone"}, want: []string{
+			"store 2 has a label without effect: no rule reads the label Zone; placement.labels are zone, rack, host",
+			"store 2 has no label zone, so replicas of a shard may be in the same zone",
+		}},
+		{stores: []string{"", ""}, isolation: "rack", want: []string{
+			"store 1 and 1 other have no label rack, so replicas of a shard may be in the same rack",
+		}},
+	} {
+		var got []string
+		for _, f := range LabelFindings(storesLabelled(c.stores...), Rules{Isolation: c.isolation}.WithDefaults()) {
+			got = append(got, f.What)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%q: got %q, want %q", c.stores, got, c.want)
+		}
+	}
+}
