@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 )
@@ -59,7 +60,7 @@ type Config struct {
 	// less. While a store is not connected, messages for it are dropped.
 	ReconnectMin, ReconnectMax time.Duration
 	// HandshakeTimeout bounds connecting and being welcomed, and on the other
-	// side waiting for the hello: 5 s.
+	// side waiting for the hello: 10 s.
 	HandshakeTimeout time.Duration
 
 	// Credentials protect the streams that this store opens; nil is plain TCP.
@@ -76,7 +77,7 @@ func (c Config) withDefaults() Config {
 	positive(&c.FrameBytes, 4<<20)
 	positive(&c.ReconnectMin, 50*time.Millisecond)
 	positive(&c.ReconnectMax, 2*time.Second)
-	positive(&c.HandshakeTimeout, 5*time.Second)
+	positive(&c.HandshakeTimeout, dial.Timeout)
 	positive(&c.Newest, level.Newest)
 	if c.ClusterLevel == nil {
 		c.ClusterLevel = func() level.Level { return level.First }
