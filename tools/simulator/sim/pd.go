@@ -25,6 +25,7 @@ type pd struct {
 	versions uint64       // of the registry
 	drivers  []*driver    // the newest last
 	terms    uint64
+	foreign  *foreignDriver // nil if none runs
 
 	shards map[ident.PeerID]ident.ShardID // whose name it is
 	formed bool                           // every member acts in the newest generation

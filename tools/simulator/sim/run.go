@@ -87,6 +87,7 @@ func (w *World) play(p plot) {
 	}
 	if p.chaos {
 		chaos := w.startPlan()
+		w.pd.planForeign()
 		w.pass(faultsTake)
 		chaos.stopped = true
 	}

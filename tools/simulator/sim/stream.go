@@ -36,7 +36,7 @@ func (n *node) report() {
 	if !n.up() || n.mute {
 		return
 	}
-	if n.stream == nil {
+	if n.stream == nil && !n.world.pd.reachesForeign(n) {
 		n.openStream()
 	}
 	if n.stream != nil {
@@ -49,11 +49,15 @@ func (n *node) openStream() {
 	if d == nil {
 		return
 	}
+	n.stream = &stream{node: n, life: n.life, driver: d, identity: n.identity()}
+}
+
+func (n *node) identity() *pdpb.RegisterRequest {
 	boot := n.local.Boot
-	n.stream = &stream{node: n, life: n.life, driver: d, identity: &pdpb.RegisterRequest{
+	return &pdpb.RegisterRequest{
 		Cluster: uint64(clusterID), Store: uint64(n.id), Boot: boot.Boot, Nonce: boot.Nonce, DirectoryId: n.local.Identity.DirectoryId,
 		NewestLevel: uint32(n.newest),
-	}}
+	}
 }
 
 // driverFor is the driver that a store finds, nil if none.

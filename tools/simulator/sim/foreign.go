@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	foreignCluster = ident.ClusterID(2)
+	// foreignEvery selects the seeds whose faults include a foreign driver.
+	foreignEvery = 7
+)
+
+// foreignDriver is a placement driver of another cluster at an address that the
+// stores call. The product decides on both sides: pd/cluster whether the driver
+// accepts a store, pd/client whether its refusal stops the store.
+type foreignDriver struct {
+	view *cluster.View
+	// share is the fraction of new streams that reach it. At 1 it has replaced all
+	// drivers of the cluster.
+	share float64
+	// older means that its refusals do not carry its cluster ID.
+	older bool
+}
+
+// planForeign starts a foreign driver during the faults and stops it before they end.
+func (p *pd) planForeign() {
+	w := p.world
+	if w.seed%foreignEvery != 0 {
+		return
+	}
+	start := w.between(0, faultsTake/2)
+	w.after(start, p.startForeign)
+	w.after(start+w.between(100*millisecond, faultsTake/2), func() {
+		w.say("the foreign placement driver stops")
+		p.foreign = nil
+	})
+}
+
+// startForeign starts a driver that has forgotten everything, or one whose own
+// stores have the same IDs as ours.
+func (p *pd) startForeign() {
+	w := p.world
+	settings := &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}
+	f := &foreignDriver{view: cluster.New(foreignCluster, settings, 1, w.wallTime()), share: pick(w, 0.5, 1), older: w.odds(0.5)}
+	empty := w.odds(0.5)
+	if !empty {
+		for _, r := range p.registry {
+			f.view.PromiseStore(proto.CloneOf(r.Store), r.version)
+		}
+		f.view.PromiseFounded()
+	}
+	p.foreign = f
+	w.say("a foreign placement driver starts: empty %v, older %v, share %v", empty, f.older, f.share)
+	for _, n := range w.nodes {
+		if n.stream != nil {
+			n.stream.breaks()
+		}
+	}
+}
+
+// reachesForeign reports whether a store's new stream ends at the foreign driver.
+// The store must be refused there and must keep running.
+func (p *pd) reachesForeign(n *node) bool {
+	w, f := p.world, p.foreign
+	if f == nil || !w.odds(f.share) {
+		return false
+	}
+	w.mark('X', uint64(n.id))
+	_, err := f.view.Connect(n.identity())
+	if err == nil {
+		w.fail("a placement driver of another cluster accepts store %v", n.id)
+		return true
+	}
+	refusal := status.Error(codes.FailedPrecondition, err.Error())
+	if !f.older {
+		refusal = (&pdclient.ForeignError{Driver: foreignCluster, Caller: clusterID}).Refusal()
+	}
+	caller := pdclient.Caller{Cluster: ident.ClusterID(n.local.Identity.Cluster), Member: n.id.String()}
+	if err := caller.CheckRefusal(refusal, p.discoverForeign); pdclient.Refused(err) {
+		w.fail("store %v stops for a placement driver of another cluster: %v", n.id, err)
+	}
+	return true
+}
+
+// discoverForeign answers a store that asks who has refused it.
+func (p *pd) discoverForeign() (*pdpb.DiscoverResponse, error) {
+	switch p.world.rng.IntN(4) {
+	case 0:
+		return nil, status.Error(codes.Unavailable, "the connection broke")
+	case 1:
+		return &pdpb.DiscoverResponse{}, nil // it has just lost its leadership
+	}
+	return &pdpb.DiscoverResponse{Cluster: uint64(foreignCluster)}, nil
+}
