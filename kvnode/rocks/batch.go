@@ -1,7 +1,9 @@
 package rocks
 
 import (
+	"bytes"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/linxGnu/grocksdb"
 
@@ -19,6 +21,14 @@ type batch struct {
 	err      error     // why the batch cannot be committed: it named no space
 	writes   int
 	bytes    int
+
+	changes  []keyChange  // of data keys
+	suspects []deletedKey // a sample of the deletions among them
+}
+
+type deletedKey struct {
+	family *family
+	key    []byte
 }
 
 func newBatch(e *Engine) *batch {
@@ -31,7 +41,7 @@ func (b *batch) Put(s engine.Space, key, value []byte) {
 	b.bytes += len(key) + len(value)
 	if f := b.family(s); f != nil {
 		b.image.PutCF(f.handle, key, value)
-		b.counted = append(b.counted, b.engine.hot.counter(s, key))
+		b.note(f, key, false)
 	}
 }
 
@@ -40,7 +50,36 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	b.bytes += len(key)
 	if f := b.family(s); f != nil {
 		b.image.DeleteCF(f.handle, key)
-		b.counted = append(b.counted, b.engine.hot.counter(s, key))
+		b.note(f, key, true)
+	}
+}
+
+// note remembers a write for the hot values, the key count and the tombstones.
+func (b *batch) note(f *family, key []byte, deleted bool) {
+	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
+	if f.space == engine.Local || !b.engine.config.isData(key) {
+		return
+	}
+	b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
+	if deleted && rand.IntN(suspectEvery) == 0 {
+		b.suspects = append(b.suspects, deletedKey{f, bytes.Clone(key)})
+	}
+}
+
+// committed passes the notes to the families.
+func (b *batch) committed() {
+	for rest := b.changes; len(rest) > 0; {
+		f, n := rest[0].family, 1
+		for n < len(rest) && rest[n].family == f {
+			n++
+		}
+		if f.keys.apply(rest[:n]) {
+			f.tombstones.deleting.Store(true)
+		}
+		rest = rest[n:]
+	}
+	for _, s := range b.suspects {
+		s.family.tombstones.suspect(s.key)
 	}
 }
 
@@ -85,7 +124,7 @@ func (b *batch) Reset() {
 		f.Release()
 	}
 	clear(b.families)
-	b.counted = b.counted[:0]
+	b.counted, b.changes, b.suspects = b.counted[:0], b.changes[:0], nil
 	b.last, b.err = nil, nil
 	b.writes, b.bytes = 0, 0
 }

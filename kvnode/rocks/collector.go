@@ -21,7 +21,7 @@ func (e *Engine) Collector() prometheus.Collector {
 		return func() uint64 { return e.property(property) }
 	}
 	sum := func(property string) func() uint64 {
-		return func() uint64 { return e.sum(property) }
+		return func() uint64 { return e.sum(func(f *family) uint64 { return f.property(property) }) }
 	}
 	gauge("write_stopped", "1 while RocksDB has stopped all writes.", whole("rocksdb.is-write-stopped"))
 	gauge("delayed_write_bytes_per_second", "The rate that RocksDB slows writes down to; 0 if it does not.", whole("rocksdb.actual-delayed-write-rate"))
@@ -33,12 +33,16 @@ func (e *Engine) Collector() prometheus.Collector {
 	gauge("hot_bytes", "Memory of values that were read and may be read again.", e.hot.bytes)
 	gauge("memtable_bytes", "Memtables of all families.", sum("rocksdb.cur-size-all-mem-tables"))
 	gauge("table_bytes", "Table files of all families.", sum("rocksdb.total-sst-files-size"))
-	gauge("keys", "Estimated keys of all families.", sum("rocksdb.estimate-num-keys"))
+	gauge("keys", "Keys of all replicas on the store, estimated from a sample.", func() uint64 {
+		return e.sum(func(f *family) uint64 { return f.keys.estimate() })
+	})
 	gauge("pending_compaction_bytes", "Estimated bytes that compactions have to rewrite.", sum("rocksdb.estimate-pending-compaction-bytes"))
 	gauge("spaces", "Families taken, of at most max-replicas.", func() uint64 { return uint64(len(e.Spaces()) - 1) })
 	gauge("spare_families", "Families made ahead.", e.spareCount)
 	c.metrics = append(c.metrics, metric{
 		describe("writes_total", "Writes in the life of the store."), prometheus.CounterValue, e.db.GetLatestSequenceNumber,
+	}, metric{
+		describe("tombstone_compactions_total", "Compactions of ranges in which many keys were deleted."), prometheus.CounterValue, e.runsCompacted.Load,
 	})
 	return c
 }
@@ -84,14 +88,14 @@ func (c *collector) read() []uint64 {
 	return values
 }
 
-// sum adds up a property of the spaces. The gate is held.
-func (e *Engine) sum(property string) uint64 {
+// sum adds up a figure of the spaces. The gate is held.
+func (e *Engine) sum(of func(*family) uint64) uint64 {
 	e.mu.RLock()
 	families := slices.Collect(maps.Values(e.spaces))
 	e.mu.RUnlock()
 	total := uint64(0)
 	for _, f := range families {
-		total += f.property(property)
+		total += of(f)
 	}
 	return total
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+
+	"github.com/linxGnu/grocksdb"
 )
 
 // Config says where the store lives and what it may use. Zero fields take the
@@ -14,6 +16,9 @@ type Config struct {
 	Dir string
 	// Log receives what the engine does on its own; by default it is discarded.
 	Log *slog.Logger
+	// DataLower <= key < DataUpper are the data keys of each space but Local: the
+	// engine counts them and keeps scans of them fast. By default all below 0xff.
+	DataLower, DataUpper []byte
 
 	// BlockCacheBytes is the one cache that all families share, index and
 	// filter blocks included; 256 MiB.
@@ -39,13 +44,20 @@ type Config struct {
 
 	// MaxOpenFiles bounds the table files held open; 4096. -1 holds all.
 	MaxOpenFiles int
-	// BackgroundJobs is how many flushes and compactions run at once; the number
-	// of CPUs, but 2 to 8.
+	// BackgroundJobs is how many jobs run at once, one flush and the rest
+	// compactions; the number of CPUs, but 2 to 7.
 	BackgroundJobs int
 }
 
+// maxBackgroundJobs keeps RocksDB, which gives a quarter of the jobs to flushes,
+// at one flush. Before version 8.7 a failed flush can delete the output of another.
+const maxBackgroundJobs = 7
+
 func (c Config) withDefaults() Config {
 	c.Log = or(c.Log, slog.New(slog.DiscardHandler))
+	if c.DataUpper == nil {
+		c.DataUpper = []byte{0xff}
+	}
 	c.BlockCacheBytes = or(c.BlockCacheBytes, 256<<20)
 	c.HotBytes = or(c.HotBytes, 64<<20)
 	c.DBWriteBufferBytes = or(c.DBWriteBufferBytes, 128<<20)
@@ -54,8 +66,16 @@ func (c Config) withDefaults() Config {
 	c.MaxFamilies = or(c.MaxFamilies, 256)
 	c.SpareFamilies = or(c.SpareFamilies, 64)
 	c.MaxOpenFiles = or(c.MaxOpenFiles, 4096)
-	c.BackgroundJobs = or(c.BackgroundJobs, min(max(runtime.NumCPU(), 2), 8))
+	c.BackgroundJobs = or(c.BackgroundJobs, min(max(runtime.NumCPU(), 2), maxBackgroundJobs))
 	return c
+}
+
+func (c *Config) isData(key []byte) bool {
+	return string(key) < string(c.DataUpper) && string(key) >= string(c.DataLower)
+}
+
+func (c *Config) dataRange() grocksdb.Range {
+	return grocksdb.Range{Start: c.DataLower, Limit: c.DataUpper}
 }
 
 func or[T comparable](value, otherwise T) T {
@@ -84,6 +104,6 @@ func (c Config) validate() error {
 	demand(1 <= c.MaxFamilies && c.MaxFamilies <= 4096, "%d families: 1 to 4096", c.MaxFamilies)
 	demand(1 <= c.SpareFamilies && c.SpareFamilies <= 64, "%d spare families: 1 to 64", c.SpareFamilies)
 	demand(c.MaxOpenFiles == -1 || c.MaxOpenFiles >= 64, "%d open files: -1 or at least 64", c.MaxOpenFiles)
-	demand(1 <= c.BackgroundJobs && c.BackgroundJobs <= 64, "%d background jobs: 1 to 64", c.BackgroundJobs)
+	demand(1 <= c.BackgroundJobs && c.BackgroundJobs <= maxBackgroundJobs, "%d background jobs: 1 to %d", c.BackgroundJobs, maxBackgroundJobs)
 	return errors.Join(errs...)
 }

@@ -22,7 +22,8 @@
 //     that names a removed family, so no commit may be between its check and its
 //     write when a family goes.
 //   - hot values are everybody's: a table and counters that need no lock.
-//   - one loop tends the families in limbo, from Open to Close.
+//   - one loop tends the families in limbo, from Open to Close. Three more count
+//     keys, compact tombstones and watch for write stalls (upkeep.go).
 //   - after a failed write nothing is written any more, and the process should
 //     end.
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Engine is one open store. Locks are taken in the order emptying, making,
-// gate, mu.
+// Engine is one open store. Locks are taken in the order upkeep, emptying,
+// making, gate, mu.
 type Engine struct {
 	config  Config
 	options *options
@@ -25,6 +25,7 @@ type Engine struct {
 	regressed error
 	gap       string // see LogGap
 
+	upkeep   sync.RWMutex // shared by the loops of upkeep.go while they hold a family
 	emptying sync.Mutex   // held by who empties a family, which takes its time
 	making   sync.Mutex   // one maker or dropper of families at a time
 	gate     sync.RWMutex // see the package comment
@@ -33,16 +34,17 @@ type Engine struct {
 	spaces map[engine.Space]*family
 	spares []*family // empty ones, to be given away
 	limbo  []*family // of dropped spaces, in the order of the drops
-	closed bool      // set under gate and mu
+	closed bool      // set under upkeep, gate and mu
 
 	emptied *family // the one in limbo that is being emptied; under making
 
 	serial uint32 // the greatest number that a family or a space has; under making
 
-	closing chan struct{} // ends the loop
+	closing chan struct{} // ends the loops
 	loop    sync.WaitGroup
 
-	imports atomic.Uint64 // counts them, for the names of their directories
+	imports       atomic.Uint64 // counts them, for the names of their directories
+	runsCompacted atomic.Uint64 // of tombstones
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
@@ -102,7 +104,10 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 	case writes.Len() > 0:
 		e.hot.writing(writes.counted)
 		defer e.hot.written(writes.counted)
-		return e.write(writes.image, sync)
+		if err := e.write(writes.image, sync); err != nil {
+			return err
+		}
+		writes.committed()
 	case sync:
 		return e.flush() // an empty batch does not reach the log
 	}
@@ -155,6 +160,8 @@ func (e *Engine) Close() error {
 }
 
 func (e *Engine) close() error {
+	resume := e.pauseUpkeep()
+	defer resume()
 	e.emptying.Lock()
 	defer e.emptying.Unlock()
 	e.making.Lock()

@@ -19,6 +19,9 @@ type family struct {
 	handle  *grocksdb.ColumnFamilyHandle
 	holders atomic.Int64 // the engine counts as one until it lets go
 	dropped atomic.Bool  // its space was; the family stays while a batch holds it
+
+	keys       keyCount
+	tombstones tombstones
 }
 
 var _ engine.View = (*family)(nil)
@@ -99,4 +102,12 @@ func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCom
 	o.SetExclusiveManualCompaction(false)
 	o.SetBottommostLevelCompaction(lastLevel)
 	f.engine.db.CompactRangeCFOpt(f.handle, r, o)
+}
+
+// suggestCompaction has RocksDB compact the files of a range one level down, in
+// the background, and schedule whatever else is due.
+func (f *family) suggestCompaction(r grocksdb.Range) {
+	if err := f.engine.db.SuggestCompactRangeCF(f.handle, r); err != nil {
+		f.engine.config.Log.Warn("RocksDB refused to schedule a compaction", "family", name(f.number), "cause", err)
+	}
 }

@@ -42,7 +42,7 @@ func (e *Engine) LatestSequence() uint64 {
 func (f *family) Size() engine.Size {
 	return engine.Size{
 		Bytes: f.property("rocksdb.estimate-live-data-size") + f.property("rocksdb.cur-size-all-mem-tables"),
-		Keys:  f.property("rocksdb.estimate-num-keys"),
+		Keys:  f.keys.estimate(),
 	}
 }
 

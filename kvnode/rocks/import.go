@@ -29,6 +29,7 @@ type importer struct {
 	env    *grocksdb.EnvOptions
 	table  *grocksdb.SSTFileWriter // nil between tables
 	tables []string
+	keys   keySample
 	last   []byte
 	added  bool
 	done   bool
@@ -50,12 +51,12 @@ func (e *Engine) Import() (engine.Importer, error) {
 
 func (e *Engine) staged() string { return filepath.Join(e.config.Dir, stagedName) }
 
-// sweep removes what earlier runs left behind: staged imports and range deletions.
+// sweep removes what imports of earlier runs left behind.
 func (e *Engine) sweep() error {
 	if err := os.RemoveAll(e.staged()); err != nil {
 		return fmt.Errorf("rocks: remove what former imports left: %w", err)
 	}
-	return e.purgeRangeDeletions()
+	return nil
 }
 
 func (i *importer) Add(key, value []byte) error {
@@ -71,6 +72,9 @@ func (i *importer) Add(key, value []byte) error {
 	}
 	if err := i.table.Put(key, value); err != nil {
 		return faultOf("stage an import", err)
+	}
+	if i.engine.config.isData(key) {
+		i.keys.add(keyHash(key))
 	}
 	if i.table.FileSize() >= importedTableBytes {
 		return i.end()
@@ -115,13 +119,13 @@ func (i *importer) Finish() (engine.Space, error) {
 	if err != nil || len(i.tables) == 0 {
 		return s, err
 	}
-	if err := i.engine.ingest(s, i.tables); err != nil {
+	if err := i.engine.ingest(s, i.tables, i.keys); err != nil {
 		return 0, errors.Join(err, i.engine.DropSpace(s))
 	}
 	return s, nil
 }
 
-func (e *Engine) ingest(s engine.Space, tables []string) error {
+func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	f, err := e.pin(s)
 	if err != nil {
 		return err
@@ -133,6 +137,7 @@ func (e *Engine) ingest(s engine.Space, tables []string) error {
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {
 		return faultOf("take in an import", err)
 	}
+	f.keys.reset(keys, nil)
 	return nil
 }
 

@@ -159,10 +159,11 @@ func (e *Engine) empty(f *family) (bool, error) {
 }
 
 // removeOne removes the family that was dropped first, but not the one that is
-// being emptied. It waits for the commits under way, and writes wait for it.
+// being emptied. It waits for the commits under way, and writes wait for it. On
+// a full disk it removes none.
 func (e *Engine) removeOne() error {
 	at := slices.IndexFunc(e.limbo, func(f *family) bool { return f != e.emptied })
-	if at < 0 {
+	if at < 0 || e.needManifestRoom() != nil {
 		return nil
 	}
 	f, err := e.remove(at)
@@ -210,7 +211,7 @@ func (e *Engine) unmark(number uint32) error {
 // not emptied.
 func (e *Engine) relieve() error {
 	made, err := e.Refill(1)
-	if err != nil || made > 0 {
+	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
 		return err
 	}
 	e.making.Lock()

@@ -35,10 +35,14 @@ const (
 // the directory, the cause and the remedy.
 func Open(c Config) (*Engine, error) {
 	e, err := openUntended(c)
-	if err == nil && e.regressed == nil {
+	if err != nil {
+		return nil, err
+	}
+	e.startUpkeep()
+	if e.regressed == nil {
 		e.loop.Go(e.tend)
 	} // else what seems dropped may hold a space whose mark was lost
-	return e, err
+	return e, nil
 }
 
 // openUntended opens a store whose families nobody tends.
@@ -149,9 +153,13 @@ func (e *Engine) start() error {
 	if err := e.checkFormat(); err != nil {
 		return err
 	}
+	if err := e.purgeRangeDeletions(); err != nil {
+		return err
+	}
 	if err := e.sort(); err != nil {
 		return err
 	}
+	e.beginCensus()
 	_, err := e.Refill(e.config.SpareFamilies)
 	return err
 }

@@ -79,6 +79,9 @@ func (e *Engine) Refill(most int) (int, error) {
 
 // makeSpare makes a family.
 func (e *Engine) makeSpare() error {
+	if err := e.needManifestRoom(); err != nil {
+		return err
+	}
 	number := e.next()
 	h, err := e.db.CreateColumnFamily(e.options.db, name(number))
 	if err != nil {

@@ -21,3 +21,17 @@ func checkRoom(c Config) error {
 	}
 	return nil
 }
+
+// needManifestRoom guards the creation and removal of a family. Both write the
+// MANIFEST, and before version 9.5 a failure there can leave RocksDB without one.
+// A quarter of what an open needs holds the MANIFEST and OPTIONS of 256 families.
+func (e *Engine) needManifestRoom() error { return e.needRoom(e.config.MaxTotalWALBytes / 4) }
+
+// needRoom returns ErrDiskFull if the disk is known to have fewer bytes free.
+func (e *Engine) needRoom(bytes uint64) error {
+	if space, err := diskspace.Of(e.config.Dir); err == nil && space.Below(bytes) {
+		return fmt.Errorf("%w: %s: %d MiB are free and %d MiB are needed: make room on its file system",
+			ErrDiskFull, e.config.Dir, space.FreeBytes>>20, bytes>>20)
+	}
+	return nil
+}

@@ -115,10 +115,10 @@ type View interface {
 	Release()
 }
 
-// Size is an estimate: overwritten keys may count more than once until they
-// are compacted away.
+// Size is an estimate. Overwritten and deleted values may count among the bytes
+// until they are compacted away.
 type Size struct {
-	Keys  uint64
+	Keys  uint64 // live ones; an engine may be set up to count only those of users
 	Bytes uint64 // on disk, compressed, and in memory
 }
 

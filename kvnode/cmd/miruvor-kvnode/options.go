@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/kvnode"
 	"github.com/miruvor/miruvor/kvnode/rocks"
+	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -20,6 +21,7 @@ type options struct {
 func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.Engine, error) {
 	o.rocks.Dir, o.rocks.MaxFamilies = dir, o.config.MaxReplicas
 	o.rocks.Log = o.config.Log
+	o.rocks.DataLower, o.rocks.DataUpper = shard.DataBounds(nil, nil)
 	e, err := rocks.Open(o.rocks)
 	if err != nil {
 		return nil, err

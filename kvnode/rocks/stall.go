@@ -1,0 +1,33 @@
+package rocks
+
+import (
+	"time"
+
+	"github.com/linxGnu/grocksdb"
+)
+
+// stallCheckEvery bounds how long writes stay stopped while RocksDB is idle.
+const stallCheckEvery = 5 * time.Second
+
+// endIdleStall makes RocksDB look for compactions if it has stopped writes and
+// runs nothing that would end the stop. Before version 8.7 it can miss a
+// compaction that is due. Only a flush would make it look again, and no writes
+// arrive to cause one.
+func (e *Engine) endIdleStall() {
+	if !e.stalledIdle() {
+		return
+	}
+	e.config.Log.Warn("RocksDB has stopped writes and runs no flush or compaction; scheduling compactions",
+		"remedy", "if this repeats, look for an error in "+e.config.Dir+"/LOG and restart the store")
+	// A suggestion recomputes what is due. No shard has this key, so it adds no work.
+	nothing := grocksdb.Range{Start: []byte{0xff}, Limit: []byte{0xff}}
+	e.eachSpace(func(f *family) { f.suggestCompaction(nothing) })
+}
+
+// stalledIdle does not take the gate, which a stall can block.
+func (e *Engine) stalledIdle() bool {
+	e.upkeep.RLock()
+	defer e.upkeep.RUnlock()
+	return !e.closed && e.property("rocksdb.is-write-stopped") > 0 &&
+		e.property("rocksdb.num-running-flushes")+e.property("rocksdb.num-running-compactions") == 0
+}

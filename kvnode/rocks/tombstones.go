@@ -1,0 +1,154 @@
+package rocks
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/linxGnu/grocksdb"
+)
+
+// A deleted key leaves a tombstone that each scan steps over until a compaction
+// removes it, and RocksDB compacts only when enough is written. So commits note
+// some of the keys that they delete, and a loop looks around each of these
+// suspects and compacts the runs of tombstones that it finds. Deletions that are
+// scattered among live keys cause no compaction.
+const (
+	// longRun is how many tombstones in one window are worth a compaction. They
+	// cost a scan about a millisecond.
+	longRun = 1000
+	// One of suspectEvery deleted keys is noted, which misses 1 in 2,500 of the
+	// shortest runs.
+	suspectEvery = 128
+	maxSuspects  = 256
+
+	// A compaction amid deletions helps for a moment, and one after them for good.
+	// So most of the budget is reserved for spaces whose deletions have ended.
+	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
+
+	// maxCompactionBytes is about the most that one step of a compaction writes
+	// before it frees its input: 25 table files and what they overlap.
+	maxCompactionBytes = 2 << 30
+)
+
+// tombstones is what a family knows of its deleted keys.
+type tombstones struct {
+	deleting atomic.Bool // since the loop last looked
+
+	mu       sync.Mutex
+	suspects [][]byte // a uniform sample of those offered
+	offered  int
+
+	// The loop owns the rest. Deletions that go on during a compaction leave a
+	// remainder, which is compacted when they end, however short it is.
+	wasDeleting bool
+	unfinished  [][]byte // a key of each run that was compacted amid deletions
+}
+
+// suspect notes a key that may lie in a run, and takes ownership of it.
+func (t *tombstones) suspect(key []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.offered++
+	if len(t.suspects) < maxSuspects {
+		t.suspects = append(t.suspects, key)
+	} else if at := rand.IntN(t.offered); at < maxSuspects {
+		t.suspects[at] = key
+	}
+}
+
+func (t *tombstones) takeSuspects() [][]byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	keys := t.suspects
+	t.suspects, t.offered = nil, 0
+	return keys
+}
+
+// compactTombstones is one step of the loop.
+func (e *Engine) compactTombstones(b *budget) {
+	e.eachSpace(func(f *family) {
+		t := &f.tombstones
+		if t.deleting.Swap(false) {
+			t.wasDeleting = true
+			f.compactRuns(t.takeSuspects(), longRun, b, busyBurst)
+			return
+		}
+		if t.wasDeleting && b.allows(quietBurst) {
+			keys := t.unfinished
+			t.wasDeleting, t.unfinished = false, nil
+			f.compactRuns(keys, 1, b, quietBurst)
+		}
+		f.compactRuns(t.takeSuspects(), longRun, b, quietBurst)
+	})
+}
+
+// compactRuns compacts the runs of atLeast tombstones around keys. The keys that
+// the budget or the disk has no room for remain suspects.
+func (f *family) compactRuns(keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
+	if len(keys) == 0 {
+		return
+	}
+	t := &f.tombstones
+	needed := min(f.property("rocksdb.live-sst-files-size"), maxCompactionBytes) + f.engine.config.DBWriteBufferBytes
+	fits := f.engine.needRoom(needed) == nil
+	slices.SortFunc(keys, bytes.Compare)
+	var seenUpTo []byte
+	for _, key := range keys {
+		if bytes.Compare(key, seenUpTo) < 0 {
+			continue
+		}
+		if !fits || !b.allows(burst) {
+			t.suspect(key)
+			continue
+		}
+		began := time.Now()
+		run, n := f.runAround(key)
+		if n >= atLeast {
+			f.compactRun(key, run, n)
+		}
+		seenUpTo = run.Limit
+		b.spend(began)
+	}
+}
+
+// runAround returns the range from the live key before key to the end of the
+// first window without a long run, and its tombstones. It reports none if the
+// range is unreadable: a compaction would fail there and stop all writes.
+func (f *family) runAround(key []byte) (run grocksdb.Range, n uint64) {
+	s := newSurvey(f)
+	defer s.Close()
+	run = f.engine.config.dataRange()
+	if s.SeekLT(key) {
+		run.Start = bytes.Clone(s.Key())
+	} else if s.Err() != nil {
+		return grocksdb.Range{}, 0
+	}
+	s.SeekGE(key)
+	for found := uint64(longRun); found >= longRun; n += found {
+		found = s.window(func([]byte) {})
+	}
+	if s.Valid() {
+		run.Limit = bytes.Clone(s.Key())
+	} else if s.Err() != nil {
+		return grocksdb.Range{}, 0
+	}
+	return run, n
+}
+
+func (f *family) compactRun(key []byte, run grocksdb.Range, n uint64) {
+	t := &f.tombstones
+	f.compact(run, grocksdb.KForceOptimized)
+	f.engine.runsCompacted.Add(1)
+	// The compaction ends at the deepest level with a key of the range. If a file
+	// below merely spans the range, the tombstones survive: push them one level
+	// down and look again.
+	f.suggestCompaction(run)
+	t.suspect(key)
+	if n >= longRun {
+		t.unfinished = append(t.unfinished[max(0, len(t.unfinished)+1-maxSuspects):], key)
+	}
+}

@@ -1,0 +1,81 @@
+package rocks
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// startUpkeep starts the background loops that look after the spaces. Each has
+// its own goroutine, because a compaction may wait for a write stall to end.
+func (e *Engine) startUpkeep() {
+	var counting, compacting budget
+	e.every(time.Second, func() { e.countKeys(&counting) })
+	e.every(time.Second, func() { e.compactTombstones(&compacting) })
+	e.every(stallCheckEvery, e.endIdleStall)
+}
+
+// every runs step now and then periodically, until the engine closes.
+func (e *Engine) every(period time.Duration, step func()) {
+	e.loop.Go(func() {
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			step()
+			select {
+			case <-e.closing:
+				return
+			case <-ticker.C:
+			}
+		}
+	})
+}
+
+// eachSpace visits the spaces in a changing order, so that none starves. Close
+// waits for one visit, not for all.
+func (e *Engine) eachSpace(visit func(*family)) {
+	e.mu.RLock()
+	spaces := slices.Collect(maps.Keys(e.spaces))
+	e.mu.RUnlock()
+	for _, s := range spaces {
+		e.upkeep.RLock()
+		if f, err := e.pin(s); err == nil { // else it was dropped, or the engine closed
+			visit(f)
+			f.Release()
+		}
+		e.upkeep.RUnlock()
+	}
+}
+
+// pauseUpkeep cancels manual compactions and waits until the loops hold no family.
+func (e *Engine) pauseUpkeep() (resume func()) {
+	e.ifOpen(e.db.DisableManualCompaction)
+	e.upkeep.Lock()
+	e.ifOpen(e.db.EnableManualCompaction)
+	return e.upkeep.Unlock
+}
+
+func (e *Engine) ifOpen(call func()) {
+	e.gate.RLock()
+	defer e.gate.RUnlock()
+	if !e.closed {
+		call()
+	}
+}
+
+// budgetShare limits a loop to a twentieth of the time, waits for the disk included.
+const budgetShare = 20
+
+// budget paces one loop. Work runs up a debt that time pays off.
+type budget struct{ paidAt time.Time }
+
+// allows reports whether the loop is less than burst of work ahead of its share.
+func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
+
+// spend charges the work done since began.
+func (b *budget) spend(began time.Time) {
+	if b.paidAt.Before(began) {
+		b.paidAt = began
+	}
+	b.paidAt = b.paidAt.Add(budgetShare * time.Since(began))
+}
