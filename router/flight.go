@@ -40,6 +40,7 @@ type flight struct {
 	vain     int           // attempts since the last news of the leader that ask for another store
 	named    ident.StoreID // whom to ask next, because of what the store of the last attempt says
 	guided   bool          // the last attempt went to whom the one before it named
+	faults   uint8         // attempts that a store could not read for
 	// trouble is why the last attempt failed, nil before the first.
 	trouble *kvpb.ErrorDetail
 	// own is the write in the router's session, if the client has none.
@@ -177,6 +178,10 @@ func (f *flight) answered(r *kvpb.Response) {
 	f.finish(r)
 }
 
+// maxFaults bounds the attempts at a read that stores answer with FAULT. Damage
+// does not pass, and the other keys of a batch wait for this one.
+const maxFaults = 3
+
 // failed judges an error that a store answered.
 func (f *flight) failed(d *kvpb.ErrorDetail) {
 	if d.Store == 0 {
@@ -194,8 +199,11 @@ func (f *flight) failed(d *kvpb.ErrorDetail) {
 	if isOutcome(d.Reason) {
 		f.doubt = nil // it came from the log, so it is what the write came to
 	}
+	if d.Kind == kvpb.Kind_KIND_FAULT {
+		f.faults++
+	}
 	v := judge(d, f.write)
-	if v == give {
+	if v == give || f.faults == maxFaults {
 		f.refuse(d)
 		return
 	}
