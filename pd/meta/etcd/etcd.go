@@ -109,7 +109,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place}
-	if err := syncDatabaseName(c.Dir); err != nil {
+	if err := syncFileNames(c.Dir); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
 	go s.settle(c)

@@ -44,10 +44,11 @@ func takePlace(dir string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", dir, err)
 }
 
-// syncDatabaseName persists the name of the database file that etcd makes at its
-// first start. Until then etcd could rebuild the file from its log.
-func syncDatabaseName(dir string) error {
-	if err := durable.SyncDir(datadir.ToSnapDir(dir)); err != nil {
+// syncFileNames persists the names of the log and the database that etcd creates
+// at its first start. etcd syncs only their content, and without its log it would
+// begin a new one under the old database.
+func syncFileNames(dir string) error {
+	if err := errors.Join(durable.SyncDir(datadir.ToWALDir(dir)), durable.SyncDir(datadir.ToSnapDir(dir))); err != nil {
 		return fmt.Errorf("persist the files of the embedded etcd: %w", err)
 	}
 	return nil
