@@ -1,0 +1,126 @@
+package disk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+)
+
+// Loss says which unsynced changes a power cut takes.
+type Loss string
+
+// The kinds of loss.
+const (
+	LoseAll  Loss = "everything unsynced"
+	LoseSome Loss = "random unsynced pages and names"
+	// LoseLogTail keeps everything else, the newest log included.
+	LoseLogTail Loss = "the unsynced end of the older write-ahead log"
+)
+
+// ErrNoFUSE means that this machine does not let the user mount.
+var ErrNoFUSE = errors.New("cannot mount a FUSE file system, which needs /dev/fuse, and root or fusermount3")
+
+// answerTimeout bounds each request to the server, and its exit.
+const answerTimeout = time.Minute
+
+// Disk controls a mounted file system, from one goroutine at a time.
+type Disk struct {
+	dir       string
+	server    *exec.Cmd
+	requests  io.WriteCloser
+	responses *json.Decoder
+}
+
+// Mount mounts an empty disk at dir, by a command that calls Serve for dir.
+func Mount(dir string, server *exec.Cmd) (*Disk, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	server.Stderr = os.Stderr
+	server.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not leave a dead mount
+	requests, err := server.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	responses, err := server.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := server.Start(); err != nil {
+		return nil, fmt.Errorf("start the server of a disk: %w", err)
+	}
+	d := &Disk{dir: dir, server: server, requests: requests, responses: json.NewDecoder(responses)}
+	answer, err := d.ask(request{Op: opPowerOn})
+	if answer.Error != "" {
+		err = fmt.Errorf("%w: %w", ErrNoFUSE, err)
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// PowerOff fails all syncs from now on, stalled ones too.
+func (d *Disk) PowerOff() error { return d.do(request{Op: opPowerOff}) }
+
+// PowerOn mounts what survives the loss. No file may be open.
+func (d *Disk) PowerOn(loss Loss, seed uint64) error {
+	return d.do(request{Op: opPowerOn, Loss: loss, Seed: seed})
+}
+
+// StallAtLogSwitch makes the disk wait for a write to a new *.log file while the
+// one before it is unsynced. From then on their syncs block until PowerOff.
+func (d *Disk) StallAtLogSwitch() error { return d.do(request{Op: opArm}) }
+
+// Stalled reports whether that has happened, so that LoseLogTail leaves a gap.
+func (d *Disk) Stalled() (bool, error) {
+	answer, err := d.ask(request{Op: opStatus})
+	return answer.Stalled, err
+}
+
+// Fill sets the free space that the disk reports. At zero no file can grow.
+func (d *Disk) Fill(freeBytes int64) error { return d.do(request{Op: opFill, Free: freeBytes}) }
+
+// MakeRoom undoes Fill.
+func (d *Disk) MakeRoom() error { return d.Fill(capacityBytes) }
+
+// Close unmounts the disk and discards its content.
+func (d *Disk) Close() error {
+	defer d.watchdog().Stop()
+	d.requests.Close()
+	err := d.server.Wait()
+	if err != nil {
+		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH) // fails if the server did it
+	}
+	return err
+}
+
+func (d *Disk) do(r request) error {
+	_, err := d.ask(r)
+	return err
+}
+
+func (d *Disk) ask(r request) (response, error) {
+	defer d.watchdog().Stop()
+	var answer response
+	err := json.NewEncoder(d.requests).Encode(r)
+	if err == nil {
+		err = d.responses.Decode(&answer)
+	}
+	if err != nil {
+		return answer, fmt.Errorf("the server of the disk %s does not answer: %w", d.dir, err)
+	}
+	if answer.Error != "" {
+		return answer, fmt.Errorf("disk %s: %s", d.dir, answer.Error)
+	}
+	return answer, nil
+}
+
+func (d *Disk) watchdog() *time.Timer {
+	return time.AfterFunc(answerTimeout, func() { _ = d.server.Process.Kill() })
+}

@@ -1,0 +1,116 @@
+package disk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
+)
+
+type operation int
+
+const (
+	opStatus operation = iota
+	opPowerOn
+	opPowerOff
+	opArm
+	opFill
+)
+
+type request struct {
+	Op   operation
+	Loss Loss
+	Seed uint64
+	Free int64
+}
+
+type response struct {
+	Error   string
+	Stalled bool
+}
+
+type server struct {
+	dir    string
+	volume *volume
+	fuse   *fuse.Server // nil while nothing is mounted
+}
+
+// Serve answers the requests of a Disk for the mount point dir. It unmounts when
+// the input ends, so also when the controlling process dies.
+func Serve(dir string, in io.Reader, out io.Writer) error {
+	s := &server{dir: dir, volume: newVolume()}
+	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
+	for {
+		var r request
+		if requests.Decode(&r) != nil || responses.Encode(s.handle(r)) != nil {
+			s.apply(request{Op: opPowerOff})
+			return s.unmount()
+		}
+	}
+}
+
+func (s *server) handle(r request) response {
+	if r.Op != opPowerOn {
+		return s.apply(r)
+	}
+	err := s.unmount() // the kernel must forget its caches too
+	if err == nil {
+		s.apply(r)
+		err = s.mount()
+	}
+	if err != nil {
+		return response{Error: err.Error()}
+	}
+	return response{}
+}
+
+func (s *server) apply(r request) response {
+	v := s.volume
+	defer v.lock()()
+	switch r.Op {
+	case opPowerOn:
+		v.powerOn(r.Loss, r.Seed)
+	case opPowerOff:
+		v.powerOff()
+	case opArm:
+		v.armed = true
+	case opFill:
+		v.free = r.Free
+	}
+	return response{Stalled: v.stalled}
+}
+
+// mount avoids fs.Mount, which opens a file of the new mount.
+func (s *server) mount() error {
+	cached := time.Hour // all changes pass through the kernel
+	options := &fs.Options{
+		EntryTimeout: &cached, AttrTimeout: &cached,
+		MountOptions: fuse.MountOptions{Name: "miruchaos", DirectMount: true, DisableXAttrs: true, DisableSplice: true, MaxWrite: 1 << 20},
+	}
+	mounted, err := fuse.NewServer(fs.NewNodeFS(&node{volume: s.volume, inode: s.volume.root}, options), s.dir, &options.MountOptions)
+	if err != nil {
+		return err
+	}
+	s.fuse = mounted
+	go mounted.Serve()
+	return nil
+}
+
+func (s *server) unmount() error {
+	mounted := s.fuse
+	if mounted == nil {
+		return nil
+	}
+	s.fuse = nil
+	if err := mounted.Unmount(); err != nil {
+		if lazily := syscall.Unmount(s.dir, syscall.MNT_DETACH); lazily != nil {
+			return fmt.Errorf("unmount %s: %w", s.dir, errors.Join(err, lazily))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package disk
+
+import (
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// capacityBytes is the size that a volume reports. All of it counts as free
+// unless Disk.Fill says otherwise.
+const capacityBytes = 16 << 30
+
+// volume is the state that outlives a mount. One lock guards it and all inodes.
+type volume struct {
+	mu     sync.Mutex
+	root   *inode
+	inodes uint64
+	off    bool
+	wake   sync.Cond // of stalled syncs, when the power goes off
+
+	free int64
+
+	// The two newest write-ahead logs of RocksDB. While armed, a write to the newer
+	// one before the older one is synced stalls the syncs of both.
+	olderLog, newerLog *inode
+	armed, stalled     bool
+}
+
+func newVolume() *volume {
+	v := &volume{root: newInode(1, syscall.S_IFDIR|0o700), inodes: 1, free: capacityBytes}
+	v.wake.L = &v.mu
+	return v
+}
+
+// lock is used as defer v.lock()().
+func (v *volume) lock() (unlock func()) {
+	v.mu.Lock()
+	return v.mu.Unlock
+}
+
+func (v *volume) create(dir *inode, name string, mode uint32) *inode {
+	v.inodes++
+	n := newInode(v.inodes, mode)
+	dir.change(names{name: n})
+	if strings.HasSuffix(name, ".log") && !v.stalled {
+		v.olderLog, v.newerLog = v.newerLog, n
+	}
+	return n
+}
+
+func (v *volume) write(n *inode, data []byte, offset int64) syscall.Errno {
+	if v.free == 0 && offset+int64(len(data)) > n.size {
+		return syscall.ENOSPC
+	}
+	if v.armed && n == v.newerLog && v.olderLog != nil && v.olderLog.size > v.olderLog.syncedSize {
+		v.stalled = true
+	}
+	n.write(data, offset)
+	return 0
+}
+
+func (v *volume) sync(n *inode) syscall.Errno {
+	if v.armed && n == v.olderLog { // a slow sync, which the first write to the new log overtakes
+		v.mu.Unlock()
+		time.Sleep(200 * time.Millisecond) // that write may never come before the sync ends
+		v.mu.Lock()
+	}
+	for v.stalled && !v.off && (n == v.olderLog || n == v.newerLog) {
+		v.wake.Wait()
+	}
+	if v.off {
+		return syscall.EIO
+	}
+	n.sync()
+	return 0
+}
+
+func (v *volume) powerOff() {
+	v.off = true
+	v.wake.Broadcast()
+}
+
+func (v *volume) powerOn(loss Loss, seed uint64) {
+	r := rand.New(rand.NewPCG(seed, 0))
+	v.root.cut(func(n *inode) {
+		switch {
+		case loss == LoseSome:
+			n.loseSome(r)
+		case loss == LoseAll || n == v.olderLog:
+			n.loseAll()
+		}
+	})
+	v.off, v.armed, v.stalled = false, false, false
+}
