@@ -40,8 +40,9 @@ MUTANT_SEEDS ?= 600
 # fails a target at its end: https://go.dev/issue/75804.
 FUZZTIME ?= 100000x
 ROUNDS   ?= 200
+STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
-CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,door-
+CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,door-,scan-skips,storage-
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 lets more than 10 things fail.
 E2E_TIMEOUT ?= 30m
 # What `make bench` may take, and further flags of `miruload bench`.
@@ -58,7 +59,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
+.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -121,6 +122,14 @@ chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cl
 
 chaos: build ## Run a real cluster under ROUNDS (200) faults and judge what its clients saw.
 	bin/miruchaos --rounds $(ROUNDS)
+
+power-cuts: build ## Cut the power of a real cluster STORAGE_ROUNDS (20) times under each setting; needs FUSE.
+	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes,log-gap
+	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes,log-gap --raft-log disk
+	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes --wal-sync always
+
+disk-faults: build ## Fill disks, remove logs and damage tables of a real cluster, STORAGE_ROUNDS (20) times; needs FUSE.
+	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults disk-fills,disk-full,log-vanishes,damaged-table
 
 bench: build $(ETCD) ## Measure Miruvor against its peers (BENCH_SECONDS=900).
 	bin/miruload bench --budget $(BENCH_SECONDS)s --etcd $(ETCD) $(BENCH_FLAGS)

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +24,16 @@ func Run(ctx context.Context, c Config) error {
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	sum := counts{}
 	for n := range c.Rounds {
-		round := round{cluster: cluster, doors: c.Doors, number: n + 1, fault: faultNamed(c.Faults[r.IntN(len(c.Faults))])}
+		next := r.IntN(len(c.Faults))
+		if c.InOrder {
+			next = n % len(c.Faults)
+		}
+		round := round{cluster: cluster, doors: c.Doors, number: n + 1, fault: faultNamed(c.Faults[next]).do}
 		if err := round.run(ctx, r); err != nil {
-			return fmt.Errorf("round %d, %s: %w", n+1, round.said, err)
+			if ctx.Err() == nil {
+				cluster.showLogs()
+			}
+			return fmt.Errorf("round %d, %s: %w", n+1, cmp.Or(round.said, c.Faults[next]), err)
 		}
 		fmt.Fprintf(c.Out, "round %d: %s; %v; whole again after %v\n", n+1, round.said, round.counts.all(), round.mended.Round(10*time.Millisecond))
 		sum.add(round.counts)
@@ -84,7 +92,7 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	pass(r, 100, 400)
-	n.said, err = n.fault(n.cluster, r)
+	n.said, err = n.fault(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
 		err = crowd.readAll(ctx, n.doors) // while the others still call
@@ -96,6 +104,9 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	n.counts = crowd.history.Counts()
 	if findings := crowd.history.Judge(judgeTakes); len(findings) > 0 {
 		return errors.Join(err, found(findings))
+	}
+	if keys := n.cluster.writtenOnce; err == nil && len(keys) > 0 {
+		err = n.cluster.audit(ctx, auditPrefix, keys)
 	}
 	if err == nil {
 		err = n.cluster.mended(ctx)

@@ -1,6 +1,8 @@
 package chaos
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -11,10 +13,13 @@ import (
 
 // Config says what to run.
 type Config struct {
-	BinDir         string // of miructl and its siblings
+	BinDir         string // of the daemons and miruchaos
 	Stores, Shards int
 	Rounds         int
 	Faults         []string
+	InOrder        bool     // the faults take turns and are not drawn
+	RaftLog        string   // as for miruvor-pd
+	WALSync        string   // as for miruvor-pd
 	Doors          []string // by which callers come
 	Seed           uint64
 	Out            io.Writer // a line for each round
@@ -28,11 +33,30 @@ func (c *Config) Validate() error {
 	case c.Stores < 1 || c.Shards < 1:
 		return fmt.Errorf("--stores %d, --shards %d: at least one of each", c.Stores, c.Shards)
 	}
-	if err := among("--faults", c.Faults, AllFaults()); err != nil {
+	err := cmp.Or(
+		among("--faults", c.Faults, AllFaults()),
+		among("--doors", c.Doors, doors.All()),
+		among("--raft-log", []string{c.RaftLog}, []string{"memory", "disk"}),
+		among("--wal-sync", []string{c.WALSync}, []string{"always", "interval", "never"}),
+	)
+	switch {
+	case err != nil:
 		return err
+	case c.has(ofPower) && c.Stores < 3 && !c.survivesAnyPowerCut():
+		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
+	case slices.Contains(c.Faults, "log-gap") && c.WALSync == "always":
+		return errors.New("--faults log-gap needs unsynced commits: use --wal-sync=interval or never")
 	}
-	return among("--doors", c.Doors, doors.All())
+	return nil
 }
+
+func (c *Config) has(class class) bool {
+	return slices.ContainsFunc(c.Faults, func(name string) bool { return faultNamed(name).class == class })
+}
+
+func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) }
+
+func (c *Config) survivesAnyPowerCut() bool { return c.RaftLog == "disk" || c.WALSync == "always" }
 
 // among reports what is named and does not exist.
 func among(flag string, named, all []string) error {

@@ -6,6 +6,6 @@
 // single copy of the data could have given. Then every shard must be fully
 // replicated again before the next round begins.
 //
-// The cluster is that of `miructl playground`. Processes that were killed are
-// started again by the commands that its ready file gives.
+// For power cuts and full disks each process has a FUSE file system of its own
+// (package disk).
 package chaos

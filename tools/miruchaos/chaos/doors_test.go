@@ -20,7 +20,7 @@ func openAll(t *testing.T) []doors.Door {
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	c, err := start(t.Context(), Config{BinDir: bin, Stores: 1, Shards: 4, Out: io.Discard})
+	c, err := start(t.Context(), Config{BinDir: bin, Stores: 1, Shards: 4, RaftLog: "memory", WALSync: "interval", Out: io.Discard})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,45 +14,67 @@ import (
 )
 
 // A fault does harm and mends it, and says what it did.
-type fault func(c *cluster, r *rand.Rand) (said string, err error)
+type fault func(ctx context.Context, c *cluster, r *rand.Rand) (said string, err error)
 
-var faults = []struct {
-	name string
-	do   fault
-}{
-	{"kill", kill},
-	{"pause", pause},
-	{"alone", alone},
-	{"machine", machine},
-	{"transfer", transfer},
-	{"router", router},
-	{"last-word", lastWord},
-	{"amnesia", amnesia},
-	{"blackout", blackout},
+// class says what a fault needs. Each class needs what those before it do.
+type class int
+
+const (
+	ofProcesses class = iota // nothing; these are the default
+	ofFiles                  // to be named, because it takes longer
+	ofSpace                  // FUSE
+	ofPower                  // settings or stores enough to survive it
+)
+
+type namedFault struct {
+	name  string
+	class class
+	do    fault
 }
 
-// AllFaults names all there are. None of them loses anything or needs anybody,
-// whatever the settings are: what was applied is with the kernel at least.
-func AllFaults() []string {
+var faults = []namedFault{
+	{"kill", ofProcesses, kill},
+	{"pause", ofProcesses, pause},
+	{"alone", ofProcesses, alone},
+	{"machine", ofProcesses, machine},
+	{"transfer", ofProcesses, transfer},
+	{"router", ofProcesses, router},
+	{"last-word", ofProcesses, lastWord},
+	{"amnesia", ofProcesses, amnesia},
+	{"blackout", ofProcesses, blackout},
+	{"damaged-table", ofFiles, audited(damagedTable)},
+	{"log-vanishes", ofFiles, audited(logVanishes)},
+	{"disk-fills", ofSpace, audited(diskFills)},
+	{"disk-full", ofSpace, audited(diskFull)},
+	{"power-cut", ofPower, audited(powerCut)},
+	{"torn-writes", ofPower, audited(tornWrites)},
+	{"log-gap", ofPower, audited(logGap)},
+}
+
+// AllFaults names all there are. None of them may lose an acknowledged write.
+func AllFaults() []string { return faultsUpTo(ofPower) }
+
+// DefaultFaults names those that are quick and work on any machine.
+func DefaultFaults() []string { return faultsUpTo(ofProcesses) }
+
+func faultsUpTo(last class) []string {
 	var names []string
 	for _, f := range faults {
-		names = append(names, f.name)
+		if f.class <= last {
+			names = append(names, f.name)
+		}
 	}
 	return names
 }
 
-func faultNamed(name string) fault {
-	for _, f := range faults {
-		if f.name == name {
-			return f.do
-		}
-	}
-	return nil
+// faultNamed expects a name that Config.Validate has accepted.
+func faultNamed(name string) namedFault {
+	return faults[slices.IndexFunc(faults, func(f namedFault) bool { return f.name == name })]
 }
 
 // kill lets any number of processes die at once, and starts each again after a
 // while.
-func kill(c *cluster, r *rand.Rand) (string, error) {
+func kill(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.all())
 	if err := killAll(victims); err != nil {
 		return "", err
@@ -62,7 +84,7 @@ func kill(c *cluster, r *rand.Rand) (string, error) {
 
 // pause stops some processes for a while without their knowledge, as a busy or
 // migrating machine does: a leader that wakes up may have been deposed.
-func pause(c *cluster, r *rand.Rand) (string, error) {
+func pause(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.all())
 	err := signalAll(syscall.SIGSTOP, victims)
 	length := pass(r, 100, 2400)
@@ -73,7 +95,7 @@ func pause(c *cluster, r *rand.Rand) (string, error) {
 // wait. The lonely leaders give up with writes in their logs: whoever waits for
 // them until the end must not hear that they were refused, for they take effect
 // when the others are back.
-func alone(c *cluster, r *rand.Rand) (string, error) {
+func alone(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
 		return "", err
@@ -114,7 +136,7 @@ func pass(r *rand.Rand, leastMs, moreMs int) time.Duration {
 }
 
 // machine lets one store die with its machine: its log is gone.
-func machine(c *cluster, r *rand.Rand) (string, error) {
+func machine(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim := c.stores[r.IntN(len(c.stores))]
 	if err := victim.kill(); err != nil {
 		return "", err
@@ -127,7 +149,7 @@ func machine(c *cluster, r *rand.Rand) (string, error) {
 
 // router lets the router die with all that it has under way, and again as soon
 // as it serves, once or twice.
-func router(c *cluster, r *rand.Rand) (string, error) {
+func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	times := 1 + r.IntN(3)
 	for range times {
 		if err := c.router.kill(); err != nil {
@@ -144,7 +166,7 @@ func router(c *cluster, r *rand.Rand) (string, error) {
 
 // transfer has leaders hand over, for a while one shard after another. Nothing
 // dies, so nobody may be told of it.
-func transfer(c *cluster, r *rand.Rand) (string, error) {
+func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	pd, err := c.placement()
 	if err != nil {
 		return "", err
@@ -152,8 +174,8 @@ func transfer(c *cluster, r *rand.Rand) (string, error) {
 	defer pd.Close()
 	handed := 0
 	for end := time.Now().Add(time.Duration(500+r.IntN(1500)) * time.Millisecond); time.Now().Before(end); {
-		_, err := pd.Placement().ChangeShard(context.Background(), &pdpb.ChangeShardRequest{
-			Shard: uint64(1 + r.IntN(c.shards)), Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
+		_, err := pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{
+			Shard: uint64(1 + r.IntN(c.config.Shards)), Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
 		})
 		if err == nil { // else it is being moved already, or nobody is fit to lead it
 			handed++
@@ -167,7 +189,7 @@ func transfer(c *cluster, r *rand.Rand) (string, error) {
 // others are back, and comes back when they have gone on without it: what it
 // alone knew must not have been acknowledged. To stop the others would not do:
 // what was sent to them would wait for them in the kernel.
-func lastWord(c *cluster, r *rand.Rand) (string, error) {
+func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
 		return "", err
@@ -181,9 +203,9 @@ func lastWord(c *cluster, r *rand.Rand) (string, error) {
 // amnesia lets two stores agree while the others are dead, takes the log of one
 // and kills the other: what the two had agreed on is in one log, and that is
 // away while the others come back.
-func amnesia(c *cluster, r *rand.Rand) (string, error) {
+func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) < 3 {
-		return machine(c, r)
+		return machine(ctx, c, r)
 	}
 	forgetful, others := oneOf(r, c.stores)
 	witness, ignorant := oneOf(r, others)
@@ -198,7 +220,7 @@ func amnesia(c *cluster, r *rand.Rand) (string, error) {
 
 // blackout lets all stores lose their logs at once. What they had applied is on
 // their disks.
-func blackout(c *cluster, r *rand.Rand) (string, error) {
+func blackout(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := killAll(c.stores); err != nil {
 		return "", err
 	}

@@ -1,63 +1,69 @@
 package chaos
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
-	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/proc"
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
-// process is one of the cluster's: first a child of the playground, and after
-// its first death a child of ours.
+// process is a member of the cluster and the machine that it stands for.
 type process struct {
-	name    string
-	command string // starts it again
-	log     string
-	pid     int
-	child   *proc.Child // nil before its first death
+	name  string
+	addr  string
+	spec  proc.Spec
+	child *proc.Child // nil until it is started
 
-	logDir string // of a store only: its Raft log
+	home    string     // the machine's disk
+	disk    *disk.Disk // mounted at home if a fault needs it
+	dataDir string
+	logDir  string // of a store only: its Raft log
+}
+
+func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
+
+// start begins another life.
+func (p *process) start() (err error) {
+	p.child, err = proc.Start(p.spec)
+	return err
 }
 
 func (p *process) signal(s syscall.Signal) error {
-	if p.child != nil {
-		return p.child.Signal(s)
+	if how := p.ended(); how != "" {
+		return Found{how}
 	}
-	return syscall.Kill(p.pid, s)
+	if p.child == nil {
+		return fmt.Errorf("%s was not started", p.name)
+	}
+	return p.child.Signal(s)
 }
 
-// kill ends the process at once, and returns when it is gone.
+// kill ends a process that should be running, and returns when it is gone.
 func (p *process) kill() error {
 	if err := p.signal(syscall.SIGKILL); err != nil {
 		return fmt.Errorf("kill %s: %w", p.name, err)
 	}
-	if p.child != nil {
-		<-p.child.Done()
-		return nil
-	}
-	for deadline := time.Now().Add(killTakes); syscall.Kill(p.pid, 0) == nil; {
-		if time.Now().After(deadline) {
-			return fmt.Errorf("kill %s: it is still there after %v", p.name, killTakes)
-		}
-		time.Sleep(time.Millisecond) // whose child it is does not tell us of its end
-	}
+	<-p.child.Done()
 	return nil
 }
 
-const killTakes = 10 * time.Second
+func (p *process) restart() error { return errors.Join(p.kill(), p.start()) }
 
-// start begins another life.
-func (p *process) start() error {
-	child, err := proc.Start(proc.Spec{
-		Name: p.name, Path: "/bin/sh", Args: []string{"-c", "exec " + p.command}, Log: p.log,
-	})
-	if err != nil {
-		return err
+// powerOff ends the process if it runs. The disk goes off before the wait,
+// because a process cannot die during a stalled sync.
+func (p *process) powerOff() (err error) {
+	if p.child == nil {
+		return nil
 	}
-	p.child = child
-	return nil
+	_ = p.child.Signal(syscall.SIGKILL) // fails if it has ended
+	if p.disk != nil {
+		err = p.disk.PowerOff()
+	}
+	<-p.child.Done()
+	return err
 }
 
 // ended says how a process ended that should run, "" if it runs.
@@ -69,7 +75,7 @@ func (p *process) ended() string {
 	if !ended {
 		return ""
 	}
-	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", p.name, how, proc.Tail(p.log, 10))
+	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", p.name, how, proc.Tail(p.spec.Log, 10))
 }
 
 // loseLog takes a store's Raft log away, as the death of its machine does.

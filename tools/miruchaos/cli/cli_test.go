@@ -3,11 +3,13 @@ package cli_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/tools/miruchaos/cli"
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
 func miruchaos(ctx context.Context, args ...string) (code int, out, errOut string) {
@@ -23,10 +25,13 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--doors=gopher", "--doors gopher: there are grpc, redis, http"},
 		{"--doors=", "--doors: name at least one"},
 		{"--stores=0", "at least one of each"},
+		{"--raft-log=tape", "--raft-log tape: there are memory, disk"},
+		{"--faults=power-cut --stores=1", "a power cut may lose writes"},
+		{"--faults=log-gap --wal-sync=always", "needs unsynced commits"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {
-		if code, _, said := miruchaos(t.Context(), c.args); code != 2 || !strings.Contains(said, c.says) {
+		if code, _, said := miruchaos(t.Context(), strings.Fields(c.args)...); code != 2 || !strings.Contains(said, c.says) {
 			t.Errorf("%s: exit code %d and %q", c.args, code, said)
 		}
 	}
@@ -34,7 +39,7 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 
 func TestWithoutBinariesItSaysWhatIsMissing(t *testing.T) {
 	code, _, said := miruchaos(t.Context(), "--bin", t.TempDir())
-	if code != 1 || !strings.Contains(said, "miructl") {
+	if code != 1 || !strings.Contains(said, "miruvor-pd") {
 		t.Errorf("exit code %d and %q", code, said)
 	}
 }
@@ -51,7 +56,38 @@ func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
 	}
 	code, out, said := miruchaos(t.Context(), "--bin", bin, "--rounds", rounds)
 	t.Log(out)
-	if code != 0 {
+	expectSuccess(t, code, said)
+}
+
+// The short form of make power-cuts and make disk-faults: each fault once.
+func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	for _, c := range []struct{ raftLog, faults string }{
+		{"disk", "power-cut,torn-writes"},
+		{"memory", "log-gap,disk-fills,disk-full"},
+		{"memory", "log-vanishes,damaged-table"},
+	} {
+		t.Run(c.faults, func(t *testing.T) {
+			code, out, said := miruchaos(t.Context(), "--bin", bin, "--shards=4", "--raft-log", c.raftLog,
+				"--in-order", "--faults", c.faults, fmt.Sprint("--rounds=", strings.Count(c.faults, ",")+1))
+			t.Log(out)
+			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
+				t.Skip(said)
+			}
+			expectSuccess(t, code, said)
+		})
+	}
+}
+
+func expectSuccess(t *testing.T, code int, said string) {
+	t.Helper()
+	switch {
+	case strings.Contains(said, "not linearizable") || strings.Contains(said, "lacks acknowledged keys"):
+		t.Errorf("safety violation: %s", said)
+	case code != 0:
 		t.Errorf("exit code %d: %s", code, said)
 	}
 }

@@ -9,12 +9,14 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruchaos/chaos"
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 	"github.com/miruvor/miruvor/tools/miruchaos/doors"
 )
 
@@ -77,12 +79,23 @@ func newRoot(began *bool) *cobra.Command {
 		},
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
+	root.CompletionOptions.HiddenDefaultCmd = true
+	root.AddCommand(&cobra.Command{
+		Use: "serve-disk DIR", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			*began = true
+			return disk.Serve(args[0], cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	})
 	f := root.Flags()
 	f.StringVar(&c.BinDir, "bin", binDir(), "`directory` of the binaries")
 	f.IntVar(&c.Rounds, "rounds", 10, "how `many` times something fails")
 	f.IntVar(&c.Stores, "stores", 3, "`number` of stores")
 	f.IntVar(&c.Shards, "shards", 16, "`number` of shards")
-	f.StringSliceVar(&c.Faults, "faults", chaos.AllFaults(), "what may happen")
+	f.StringSliceVar(&c.Faults, "faults", chaos.DefaultFaults(), "what may happen, out of "+strings.Join(chaos.AllFaults(), ", "))
+	f.BoolVar(&c.InOrder, "in-order", false, "take the faults in turn instead of at random")
+	f.StringVar(&c.RaftLog, "raft-log", "memory", "where stores keep the Raft log: memory or disk")
+	f.StringVar(&c.WALSync, "wal-sync", "interval", "`when` stores sync applied state: always, interval or never")
 	f.StringSliceVar(&c.Doors, "doors", doors.All(), "the protocols by which callers come")
 	f.Uint64Var(&c.Seed, "seed", 0, "chooses faults and calls, though not the moment at which they meet (default random)")
 	return root

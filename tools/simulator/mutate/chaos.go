@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +22,8 @@ func (m *mutant) stir(overlay string, files []string) error {
 	if err := m.binaries(bin, overlay, files); err != nil {
 		return err
 	}
-	out, err := exec.Command(filepath.Join(bin, "miruchaos"), "--bin", bin, "--rounds", fmt.Sprint(m.rounds), "--faults", "last-word,amnesia,kill,router,alone").CombinedOutput()
+	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
+	out, err := exec.Command(filepath.Join(bin, "miruchaos"), append(flags, "--bin", bin, "--rounds", fmt.Sprint(m.rounds))...).CombinedOutput()
 	var exit *exec.ExitError
 	broken := brokenPromise.FindSubmatch(out)
 	if !errors.As(err, &exit) || exit.ExitCode() != codeFound || broken == nil {
@@ -39,18 +41,17 @@ const codeFound = 6
 
 var brokenPromise = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
 
-// inRealCluster is what a patch says of itself whose bug only a real cluster
-// can show: there is no router in the simulator.
-var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos\.$`)
+// inRealCluster is what a patch says of itself whose bug a real cluster shows:
+// the simulator has no router and no RocksDB. Flags for miruchaos may follow.
+var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos( --.*)?\.$`)
 
-// binaries makes a directory of all that a playground needs. A daemon whose
-// source is patched is built anew; the others are linked, hard, because a
-// playground looks for its siblings where its own binary really lies.
+// binaries makes a directory of all that a cluster needs. A daemon whose
+// source is patched is built anew; the others are linked.
 func (m *mutant) binaries(bin, overlay string, files []string) error {
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router", "miructl", "miruchaos"} {
+	for _, name := range []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router", "miruchaos"} {
 		to := filepath.Join(bin, name)
 		if main := patchedMain(name, files); main != "" {
 			if err := m.build(overlay, to, main); err != nil {
@@ -75,6 +76,7 @@ var daemons = map[string]struct {
 	sources []string
 }{
 	"miruvor-kvnode": {"./kvnode/cmd/miruvor-kvnode", []string{"kvnode/", "shard/"}},
+	"miruvor-pd":     {"./pd/cmd/miruvor-pd", []string{"pd/"}},
 	"miruvor-router": {"./router/cmd/miruvor-router", []string{"router/"}},
 }
 

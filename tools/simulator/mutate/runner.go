@@ -56,9 +56,10 @@ type mutant struct {
 	// test finds the bug, where the simulator is not meant to.
 	test *directed
 	// real: only a real cluster shows it.
-	real bool
-	dir  string // temporary
-	out  io.Writer
+	real       bool
+	chaosFlags string // with which miruchaos finds it
+	dir        string // temporary
+	out        io.Writer
 }
 
 func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
@@ -102,7 +103,10 @@ func (m *mutant) apply() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.test, m.real = directedBy(patch), inRealCluster.Match(patch)
+	m.test = directedBy(patch)
+	if match := inRealCluster.FindSubmatch(patch); match != nil {
+		m.real, m.chaosFlags = m.test == nil, string(match[1])
+	}
 	var files []string
 	for _, match := range patched.FindAllSubmatch(patch, -1) {
 		files = append(files, string(match[1]))

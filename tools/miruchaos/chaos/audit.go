@@ -1,0 +1,178 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/hop"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Histories miss two kinds of loss: a write that a later one to the same key
+// covers up, and a write that only a follower lacks. So the faults of storage run
+// beside a writer of keys that are written once, and every replica is searched
+// for all that were acknowledged.
+
+const (
+	auditPrefix  = "once/"
+	auditWriters = 4
+)
+
+// audited adds those writes to a fault. The search follows at the end of each round.
+func audited(do fault) fault {
+	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+		writing, stop := context.WithCancel(ctx)
+		var writers sync.WaitGroup
+		var acknowledged [auditWriters][]string
+		for i := range acknowledged {
+			prefix := fmt.Sprintf("%s%016x/", auditPrefix, r.Uint64())
+			writers.Go(func() { acknowledged[i] = c.writeOnce(writing, prefix) })
+		}
+		pass(r, 300, 300)
+		said, err := do(ctx, c, r)
+		stop()
+		writers.Wait()
+		c.writtenOnce = append(c.writtenOnce, slices.Concat(acknowledged[:]...)...)
+		return said, err
+	}
+}
+
+func (c *cluster) writeOnce(ctx context.Context, prefix string) (acknowledged []string) {
+	for n := 0; ctx.Err() == nil; n++ {
+		key := fmt.Sprint(prefix, n)
+		if _, err := c.kv.Put(ctx, []byte(key), nil); err == nil {
+			acknowledged = append(acknowledged, key)
+		}
+		time.Sleep(5 * time.Millisecond) // bounds the keys of a long run
+	}
+	return acknowledged
+}
+
+// audit waits until every replica has those of the keys that belong to its shard.
+func (c *cluster) audit(ctx context.Context, prefix string, keys []string) error {
+	return c.expect(ctx, "the audit of the replicas failed", func(ctx context.Context) error {
+		routes, err := c.routes(ctx)
+		if err != nil {
+			return err
+		}
+		for _, route := range routes {
+			for _, peer := range route.Peers {
+				if err := c.searchReplica(ctx, route, peer.Store, prefix, keys); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// routes returns the route of every shard, each with its replicas.
+func (c *cluster) routes(ctx context.Context) ([]*pdpb.Route, error) {
+	pd, err := c.placement()
+	if err != nil {
+		return nil, err
+	}
+	defer pd.Close()
+	list, err := pd.ListShards(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var routes []*pdpb.Route
+	for _, s := range list.Shards {
+		if len(s.GetRoute().GetPeers()) > 0 {
+			routes = append(routes, s.Route)
+		}
+	}
+	if len(routes) != c.config.Shards {
+		return nil, fmt.Errorf("the placement driver knows the replicas of %d of %d shards", len(routes), c.config.Shards)
+	}
+	return routes, nil
+}
+
+func owns(route *pdpb.Route, key string) bool {
+	hash := uint32(partition.Of([]byte(key)))
+	return route.Range.GetFirst() <= hash && hash <= route.Range.GetLast()
+}
+
+var (
+	errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
+	errUnreadable = errors.New("the store cannot read its data")
+)
+
+// searchReplica scans one replica, past the router, for the keys of its shard.
+func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
+	if store > uint64(len(c.stores)) {
+		return fatal{fmt.Errorf("a store lost its identity and registered again as store %d", store)}
+	}
+	found, err := scanKeys(ctx, c.stores[store-1].addr, route, prefix)
+	if err != nil {
+		return fmt.Errorf("scan shard %d on store %d: %w", route.Shard, store, err)
+	}
+	missing := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return found[key] || !owns(route, key) })
+	if len(missing) > 0 {
+		return fmt.Errorf("shard %d on store %d: %w: %d, the first is %s", route.Shard, store, errIncomplete, len(missing), missing[0])
+	}
+	return nil
+}
+
+func scanKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string) (map[string]bool, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := kvpb.NewShardsClient(hop.Caller{Address: addr, Credentials: insecure.NewCredentials()}).Serve(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scan := &kvpb.ScanPageRequest{
+		Start: []byte(prefix), End: kvpb.PrefixEnd([]byte(prefix)), KeysOnly: true, Stale: &kvpb.Stale{MaxAgeMs: math.MaxUint32},
+	}
+	request := &kvpb.Request{
+		Target:    &kvpb.Target{Shard: route.Shard, Epoch: route.Epoch},
+		TimeoutMs: uint32(callTimeout.Milliseconds()), Call: &kvpb.Request_ScanPage{ScanPage: scan},
+	}
+	found := map[string]bool{}
+	for {
+		request.Id++
+		page, err := readPage(stream, request)
+		if err != nil {
+			return nil, err
+		}
+		for _, record := range page.Records {
+			found[string(record.Key)] = true
+		}
+		if !page.More {
+			return found, nil
+		}
+		scan.Start = append(slices.Clone(page.Last), 0)
+	}
+}
+
+func readPage(stream kvpb.Shards_ServeClient, request *kvpb.Request) (*kvpb.ScanPageResponse, error) {
+	if err := stream.Send(&kvpb.Requests{Requests: []*kvpb.Request{request}}); err != nil {
+		return nil, err
+	}
+	answer, err := stream.Recv()
+	if err != nil {
+		return nil, err
+	}
+	if len(answer.Responses) != 1 {
+		return nil, fmt.Errorf("%d responses to one request", len(answer.Responses))
+	}
+	switch failure := answer.Responses[0].GetError(); {
+	case failure == nil:
+		return answer.Responses[0].GetScanPage(), nil
+	case failure.Reason == kvpb.Reason_REASON_FAULT:
+		return nil, fmt.Errorf("%w: %s", errUnreadable, failure.Message)
+	default:
+		return nil, errors.New(failure.Message)
+	}
+}

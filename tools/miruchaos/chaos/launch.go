@@ -1,0 +1,158 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/proc"
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
+	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+)
+
+// start runs a cluster in a temporary directory and waits until it serves.
+func start(ctx context.Context, config Config) (*cluster, error) {
+	dir, err := os.MkdirTemp("", "miruchaos-")
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{config: config, dir: dir}
+	if err := c.plan(); err != nil {
+		return nil, errors.Join(err, os.Remove(dir))
+	}
+	if err := c.launch(ctx); err != nil {
+		c.stop()
+		return nil, fmt.Errorf("start a cluster: %w", err)
+	}
+	return c, nil
+}
+
+// plan chooses the addresses, directories and flags of all processes.
+func (c *cluster) plan() error {
+	ports, err := listen.FreePorts(8 + 2*c.config.Stores)
+	if err != nil {
+		return err
+	}
+	addr := func() string {
+		port := ports[0]
+		ports = ports[1:]
+		return fmt.Sprint("127.0.0.1:", port)
+	}
+	c.pd = c.process("placement driver", "miruvor-pd", addr(), addr())
+	c.pd.flags("--data-dir="+c.pd.dataDir, "--etcd-client-addr="+addr(), "--etcd-peer-addr="+addr(),
+		fmt.Sprint("--initial-stores=", c.config.Stores), fmt.Sprint("--shards=", c.config.Shards),
+		"--raft-log="+c.config.RaftLog, "--wal-sync="+c.config.WALSync)
+	for n := range c.config.Stores {
+		p := c.process(fmt.Sprint("store ", n+1), "miruvor-kvnode", addr(), addr())
+		p.logDir = p.home + "-memory"
+		if c.config.RaftLog == "disk" {
+			p.logDir = filepath.Join(p.home, "log", "raft")
+		}
+		p.flags("--data-dir="+p.dataDir, "--raft-log-dir="+p.logDir, "--pd="+c.pd.addr,
+			fmt.Sprint("--log-retain-bytes=", 64<<20), fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
+		c.stores = append(c.stores, p)
+	}
+	c.entry = doors.Addrs{GRPC: addr(), Redis: addr(), HTTP: addr()}
+	c.router = c.process("router", "miruvor-router", c.entry.GRPC, addr())
+	c.router.flags("--redis-addr="+c.entry.Redis, "--http-addr="+c.entry.HTTP, "--pd="+c.pd.addr)
+	return nil
+}
+
+func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
+	home := filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))
+	cores := 1 + (runtime.GOMAXPROCS(0)-1)/(c.config.Stores+2)
+	return &process{
+		// The process has to create, and persist, more than one level of directories.
+		name: name, addr: addr, home: home, dataDir: filepath.Join(home, "lib", "data"),
+		spec: proc.Spec{
+			Name: name, Path: filepath.Join(c.config.BinDir, binary), Log: home + ".log",
+			Args: []string{"--addr=" + addr, "--metrics-addr=" + metricsAddr, fmt.Sprint("--cores=", cores)},
+		},
+	}
+}
+
+func (c *cluster) launch(ctx context.Context) (err error) {
+	if c.config.needsFUSE() {
+		for _, p := range c.stateful() {
+			server := exec.Command(filepath.Join(c.config.BinDir, "miruchaos"), "serve-disk", p.home)
+			if p.disk, err = disk.Mount(p.home, server); err != nil {
+				return err
+			}
+		}
+	}
+	if err := c.pd.start(); err != nil {
+		return err
+	}
+	if err := c.startStores(ctx); err != nil {
+		return err
+	}
+	if err := c.router.start(); err != nil {
+		return err
+	}
+	if err := c.mended(ctx); err != nil {
+		return errors.New(err.Error()) // not Found: nothing was promised yet
+	}
+	if c.kv, err = client.Open(ctx, c.entry.GRPC, client.Options{}); err != nil {
+		return err
+	}
+	return c.put(ctx, "ready", nil)
+}
+
+// startStores starts one store after the other, so that store n gets the ID n.
+func (c *cluster) startStores(ctx context.Context) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	for n, p := range c.stores {
+		if err := p.start(); err != nil {
+			return err
+		}
+		err := await(ctx, startTakes, func(ctx context.Context) error {
+			if err := c.running(); err != nil {
+				return err
+			}
+			list, err := pd.ListStores(ctx)
+			if err == nil && len(list.Stores) <= n {
+				err = fmt.Errorf("%s has not registered", p.name)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// showLogs prints the last lines of every process, which stop removes.
+func (c *cluster) showLogs() {
+	for _, p := range c.all() {
+		fmt.Fprintf(c.config.Out, "the log of %s ends with:\n%s\n", p.name, proc.Tail(p.spec.Log, 20))
+	}
+}
+
+// stop ends all processes and removes what they leave.
+func (c *cluster) stop() {
+	if c.kv != nil {
+		_ = c.kv.Close()
+	}
+	for _, p := range c.all() {
+		err := p.powerOff()
+		if p.disk != nil {
+			err = errors.Join(err, p.disk.Close())
+		}
+		if err != nil {
+			fmt.Fprintf(c.config.Out, "stop %s: %v\n", p.name, err)
+		}
+	}
+	_ = os.RemoveAll(c.dir) // what is left is in the temporary directory
+}

@@ -1,0 +1,84 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+)
+
+// logVanishes removes the log directory of a running store. Cluster health must
+// name it, and a restart must mend it.
+func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victim, _ := oneOf(r, c.stores)
+	said := "removed the log directory under " + victim.name
+	// The removal fails if the store adds a file meanwhile.
+	if err := await(ctx, mendTakes, func(context.Context) error { return victim.loseLog() }); err != nil {
+		return said, err
+	}
+	if err := c.expectFinding(ctx, victim.logDir); err != nil {
+		return said, err
+	}
+	return said, victim.restart()
+}
+
+// diskFills takes the free space of a store's disk in two steps. Cluster health
+// must name the directory at the first. At the second the store must stop and say
+// why, before a write fails.
+func diskFills(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victim, _ := oneOf(r, c.stores)
+	said := "filled the disk of " + victim.name + " step by step"
+	if err := victim.disk.Fill(100 << 20); err != nil {
+		return said, err
+	}
+	if err := c.expectFinding(ctx, victim.dataDir); err != nil {
+		return said, err
+	}
+	pass(r, 100, 400)
+	how, err := fillUntilExit(ctx, victim, 1<<20)
+	if err == nil && !strings.Contains(how, "disk is full") {
+		err = Found{"the store does not say that its disk is full: " + how}
+	}
+	return said, err
+}
+
+// diskFull fails a store's writes without a warning. The store may end in any way,
+// and must start again with all its data when there is room.
+func diskFull(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victim, _ := oneOf(r, c.stores)
+	_, err := fillUntilExit(ctx, victim, 0)
+	return "filled the disk of " + victim.name + " at once", err
+}
+
+// fillUntilExit returns how the store ended, and starts it again with room.
+func fillUntilExit(ctx context.Context, store *process, freeBytes int64) (how string, err error) {
+	if err := store.disk.Fill(freeBytes); err != nil {
+		return "", err
+	}
+	err = await(ctx, mendTakes, func(context.Context) error {
+		if how = store.ended(); how == "" {
+			return Found{store.name + " keeps running on a full disk"}
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	return how, errors.Join(store.disk.MakeRoom(), store.start())
+}
+
+func (c *cluster) expectFinding(ctx context.Context, about string) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	return c.expect(ctx, "cluster health does not name "+about, func(ctx context.Context) error {
+		s, err := pd.ClusterStatus(ctx)
+		if err == nil && !strings.Contains(strings.Join(s.Findings, "\n"), about) {
+			err = fmt.Errorf("its findings are %q", s.Findings)
+		}
+		return err
+	})
+}
