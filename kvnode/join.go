@@ -38,6 +38,9 @@ func (n *Node) openPD() error {
 func (n *Node) join(ctx context.Context) error {
 	if n.local.Identity.Store == 0 {
 		n.enter("waiting for a placement driver to admit this new store")
+		if err := n.checkLogPlace(ctx); err != nil {
+			return err
+		}
 		return n.register(ctx)
 	}
 	n.loops.Go(func() {
@@ -64,6 +67,7 @@ func (n *Node) register(ctx context.Context) error {
 		}
 	}
 	close(n.admitted)
+	n.loops.Go(func() { n.warnOfUnreadLabels(ctx) })
 	n.config.Log.Info("admitted by the placement driver", "store", r.Store, "boot", n.local.Boot.Boot)
 	return nil
 }

@@ -87,7 +87,7 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 		}
 		return meta.Store{}, err
 	}
-	t.see(func(v *cluster.View) { v.PromiseStore(store.Store, uint64(store.Revision)) })
+	t.see(func(v *cluster.View) { v.Register(store.Store, uint64(store.Revision), time.Now()) })
 	t.log.Info("store registered", "store", store.Id, "addr", store.Addr, "boot", store.Boot)
 	t.routes.ring()
 	t.orders.ring()

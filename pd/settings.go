@@ -7,8 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/dustin/go-humanize/english"
-
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -67,16 +66,21 @@ func (k *keeper) describeChange(name string, before placement.Rules) []string {
 	if before.Isolation != "" && after.Isolation != before.Isolation {
 		lines = append(lines, "replicas of a shard are no longer required to differ in "+before.Isolation)
 	}
+	if name == placement.LabelsSetting || name == placement.IsolationSetting {
+		for _, f := range placement.LabelFindings(k.placing.picture, after) {
+			lines = append(lines, f.What)
+		}
+	}
 	return lines
 }
 
 // survival says how many failed stores a shard with that many voters tolerates.
 func survival(voters int) string {
-	replicas := english.Plural(voters, "replica", "")
+	replicas := plural.Of(voters, "replica")
 	if voters < 3 {
 		return "a shard with " + replicas + " is unavailable as soon as one store fails"
 	}
-	return "a shard with " + replicas + " survives the failure of " + english.Plural((voters-1)/2, "store", "")
+	return "a shard with " + replicas + " survives the failure of " + plural.Of((voters-1)/2, "store")
 }
 
 // supposing is what the schedulers would look at if a setting had changed. None
@@ -150,7 +154,7 @@ func (k *keeper) settingFindings() []cluster.Finding {
 	}
 	if hosts := k.placing.picture.Hosts(); hosts < n {
 		found = append(found, cluster.Finding{
-			What: fmt.Sprintf("placement.replicas is %d, and only %s can hold a replica", n, english.Plural(hosts, "store", "")),
+			What: fmt.Sprintf("placement.replicas is %d, and only %s can hold a replica", n, plural.Of(hosts, "store")),
 			Todo: "add a store, or lower it (miructl config set placement.replicas)",
 		})
 	}

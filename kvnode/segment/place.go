@@ -68,6 +68,20 @@ func existing(path string) (string, error) {
 // power.
 func inMemory(magic uint32) bool { return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC }
 
+// CheckSize refuses a place for a new log that Open would find too small. The
+// directory need not exist yet.
+func CheckSize(path string, budgetBytes int64) error {
+	place, err := existing(path)
+	if err != nil {
+		return nil // Open names the cause and the remedy
+	}
+	d := &Dir{options: Options{Path: place, BudgetBytes: budgetBytes}}
+	if err := d.checkSize(); errors.Is(err, ErrTooSmall) {
+		return err
+	}
+	return nil
+}
+
 // checkSize asks for twice the budget: at a start the images of the new life
 // lie beside the files of the old one.
 func (d *Dir) checkSize() error {

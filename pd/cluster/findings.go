@@ -28,6 +28,7 @@ func (v *View) Findings(now time.Time) []Finding {
 	all = append(all, v.findUnheard(now)...)
 	all = append(all, v.findAhead()...)
 	all = append(all, v.findLeaderless(now)...)
+	all = append(all, v.findOrphans(now)...)
 	all = append(all, v.findLosses(now)...)
 	all = append(all, v.findWaiting(now)...)
 	all = append(all, v.findStores(now)...)
@@ -191,15 +192,16 @@ func (v *View) findWaiting(now time.Time) []Finding {
 	return []Finding{f.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}
 }
 
-// findIdle tells of stores that report but do not do as ordered.
+// findIdle tells of stores that report but do not do as ordered. A store has
+// some time for that after each change of the shard and after it connects.
 func (v *View) findIdle(now time.Time) []Finding {
 	waiting := map[ident.StoreID]int{}
 	for _, sh := range v.shards {
-		if now.Sub(sh.promisedAt) <= patience {
+		if now.Sub(sh.updatedAt) <= patience {
 			continue
 		}
 		for _, id := range sh.promised.Stores {
-			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && !s.absent && sh.order(s) != nil {
+			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && !s.absent && now.Sub(s.toldAt) > patience && sh.order(s) != nil {
 				waiting[s.id()]++
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -14,6 +15,8 @@ func (v *View) findStores(now time.Time) []Finding {
 	for _, s := range v.sortedStores() {
 		switch {
 		case s.promised.State == metapb.StoreState_STORE_STATE_REMOVED:
+		case s.lastReport.IsZero() && !s.joined.IsZero():
+			all = append(all, v.findStarting(s, now)...)
 		case v.unheard(s, now):
 		case s.absent || v.silence(s, now) > patience:
 			all = append(all, v.missing(s, now))
@@ -24,6 +27,19 @@ func (v *View) findStores(now time.Time) []Finding {
 		}
 	}
 	return all
+}
+
+// findStarting reports a new store that has registered and not reported yet.
+func (v *View) findStarting(s *store, now time.Time) []Finding {
+	silence := v.silence(s, now)
+	f := found("store %v at %s registered %s ago and has not reported yet", s.id(), s.promised.Addr, inWords(silence))
+	switch {
+	case silence > patience:
+		f = f.do("its log says whether its start failed; start it again, or `miructl store remove %v`", s.id())
+	case !v.founded:
+		return nil // findWaiting counts it
+	}
+	return []Finding{f}
 }
 
 // missing describes a store whose stream has ended or is silent. Its last report
@@ -53,4 +69,20 @@ func (v *View) missing(s *store, now time.Time) Finding {
 		f.Todo += fmt.Sprintf("%sif it will not come back, `miructl store remove %v`", separator, s.id())
 	}
 	return f
+}
+
+// findOrphans reports shards whose leader has disconnected, until one reports or
+// findLeaderless takes over. Other changes of leader get no finding that early,
+// because each planned transfer would raise one.
+func (v *View) findOrphans(now time.Time) []Finding {
+	n := 0
+	for _, sh := range v.shards {
+		if sh.orphaned && !v.leaderless(sh, now) {
+			n++
+		}
+	}
+	if n == 0 {
+		return nil
+	}
+	return []Finding{{What: plural.Choose(n, "shard has", "shards have") + " reported no leader since a store disconnected", Outage: true}}
 }

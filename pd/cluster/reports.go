@@ -55,8 +55,15 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 // Hangup ends a session. What the store told is still believed, but nothing is
 // given to it until it is back: it may be stopping.
 func (v *View) Hangup(from Session) {
-	if s := v.stores[from.store]; s.session == from.number {
-		s.absent = true
+	s := v.stores[from.store]
+	if s.session != from.number {
+		return
+	}
+	s.absent = true
+	for id, r := range s.replicas {
+		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
+			sh.orphaned = true
+		}
 	}
 }
 
@@ -80,6 +87,7 @@ func (v *View) Hear(from Session, report *pdpb.StoreReport, now time.Time) error
 	v.noteConduct(s, report, now)
 	if report.Full {
 		if !s.told {
+			s.toldAt = now
 			s.conduct.arrive(now)
 		}
 		s.told, s.absent = true, false
@@ -122,7 +130,7 @@ func (v *View) hearReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) 
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
-			sh.lastLed = now
+			sh.lastLed, sh.orphaned = now, false
 		}
 	}
 }

@@ -147,6 +147,9 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 				status.Leaders++
 			}
 		}
+		if s.promised.State == metapb.StoreState_STORE_STATE_REMOVED {
+			status.Stats, status.Replicas, status.Leaders = nil, 0, 0
+		}
 		all = append(all, status)
 	}
 	return all

@@ -78,12 +78,15 @@ type store struct {
 	// told: the session's full report has come. Before, what is missing from
 	// replicas means nothing.
 	told       bool
+	toldAt     time.Time
 	lastReport time.Time
 	stats      *pdpb.StoreStats
 	replicas   map[ident.ShardID]*pdpb.ReplicaReport
 	// hosts are the shards that are promised to it.
 	hosts   map[ident.ShardID]*shard
 	conduct conduct
+	// joined is when it first registered, zero if that was before this term.
+	joined time.Time
 	// absent: the session has ended, and no other has told anything yet.
 	absent bool
 	// ordered is what placement wants of it at the moment.
@@ -95,10 +98,12 @@ type store struct {
 type shard struct {
 	promised *metapb.Shard
 	belief   belief
-	// promisedAt is when this term heard of the shard's generation.
-	promisedAt time.Time
-	// lastLed is when a leader last said that it leads, promisedAt if none has
-	// done so in this generation.
+	// updatedAt is when this term last heard of a change of the record.
+	updatedAt time.Time
+	// orphaned: the stream of its leader has ended, and no leader has reported since.
+	orphaned bool
+	// lastLed is when a leader last said that it leads, or, if none has, when this
+	// term heard of the generation.
 	lastLed time.Time
 	// sealingSince is when this term heard that the generation is about to end,
 	// and lastSeal when it heard of the last seal of the current attempt.
@@ -160,6 +165,18 @@ func (v *View) PromiseStore(record *metapb.Store, version uint64) {
 	v.touchDirectory()
 }
 
+// Register takes in the record of a store that has just registered. The silence
+// of a new store counts from now. That of a known one goes on, so that a store
+// which fails at each start still becomes down.
+func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
+	id := ident.StoreID(record.Id)
+	_, known := v.stores[id]
+	v.PromiseStore(record, version)
+	if !known {
+		v.stores[id].joined = now
+	}
+}
+
 // PromiseShard takes in a shard's record.
 func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 	id := ident.ShardID(record.Id)
@@ -169,7 +186,7 @@ func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 		v.shards[id], v.inOrder = sh, nil
 	}
 	if sh.promised == nil || sh.promised.Generation < record.Generation {
-		sh.promisedAt, sh.lastLed = now, now
+		sh.lastLed = now
 	}
 	if sh.promised.GetSeal().GetAttempt() < record.GetSeal().GetAttempt() {
 		sh.sealingSince, sh.lastSeal = now, now
@@ -179,7 +196,7 @@ func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 			delete(s.hosts, id)
 		}
 	}
-	sh.promised = record
+	sh.promised, sh.updatedAt = record, now
 	for _, host := range record.Stores {
 		if s := v.stores[ident.StoreID(host)]; s != nil {
 			s.hosts[id] = sh
@@ -280,10 +297,7 @@ func (v *View) state(s *store, now time.Time) metapb.StoreState {
 }
 
 func (v *View) silence(s *store, now time.Time) time.Duration {
-	if s.lastReport.IsZero() {
-		return now.Sub(v.began)
-	}
-	return now.Sub(s.lastReport)
+	return now.Sub(cmp.Or(s.lastReport, s.joined, v.began))
 }
 
 func (v *View) connected(s *store, now time.Time) bool {

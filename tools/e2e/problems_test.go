@@ -74,6 +74,33 @@ func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
 	c.stillHolds("k", "v")
 }
 
+func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
+	c := plan(t, 1, 1)
+	disk := smallDisk(t, 200<<20)
+	c.pd.replaceFlag("--data-dir", disk)
+	c.pd.start()
+	c.healthNames("is almost full: " + disk)
+	occupyDisk(t, disk, 4<<20)
+	c.pd.stopsForAFullDisk(disk)
+}
+
+func TestEndToEndAStoreChecksItsFlagsAgainstTheCluster(t *testing.T) {
+	c := plan(t, 1, 1, "--label=Zone=a")
+	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
+	c.pd.start()
+	c.healthNames("waiting for stores")
+	s := c.stores[0]
+	s.refuses(startTimeout) // its log would be in memory
+	if list := c.storeList(); len(list) > 0 {
+		t.Errorf("the refused store is registered: %+v", list)
+	}
+
+	s.logBesideData()
+	s.start()
+	c.healthNames("no rule reads the label Zone")
+	eventually(t, time.Minute, "the store to warn", func() error { return lacksText(proc.Tail(s.spec.Log, 100), "label=Zone") })
+}
+
 // reportsProblem follows a problem to cluster health, /readyz, the metric and the log.
 func (c *cluster) reportsProblem(s *process, kind, text string) {
 	c.t.Helper()

@@ -1,0 +1,55 @@
+package kvnode
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// preflightTimeout bounds the questions that a start can do without.
+const preflightTimeout = 2 * time.Second
+
+// checkLogPlace refuses an unfit place for the Raft log before a new store
+// registers, so that the cluster keeps no record of a store that cannot start.
+func (n *Node) checkLogPlace(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
+	defer cancel()
+	status, err := n.pd.ClusterStatus(ctx)
+	if err != nil {
+		return nil // openSegments checks again
+	}
+	disk := status.GetSettings().GetDurability().GetRaftLog() == metapb.RaftLog_RAFT_LOG_DISK
+	dir := n.config.raftLogDir(disk, ident.ClusterID(status.Cluster), 0)
+	if disk {
+		if err := segment.CheckDisk(dir); err != nil {
+			return err
+		}
+	}
+	return segment.CheckSize(dir, n.config.segmentBytes())
+}
+
+// warnOfUnreadLabels logs each --label that has no effect on placement.
+func (n *Node) warnOfUnreadLabels(ctx context.Context) {
+	if len(n.config.Labels) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
+	defer cancel()
+	config, _ := n.pd.Placement().GetConfig(ctx) // without an answer, cluster health still reports them
+	for _, s := range config.GetSettings() {
+		if s.Name != "placement.labels" {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(n.config.Labels)) {
+			if !slices.Contains(strings.Split(s.Value, ","), name) {
+				n.config.Log.Warn("no rule reads this --label: correct it, or add it to placement.labels", "label", name, s.Name, s.Value)
+			}
+		}
+	}
+}
