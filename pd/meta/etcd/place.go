@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"golang.org/x/sys/unix"
 
+	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/internal/durable"
 )
 
@@ -56,13 +57,13 @@ func syncFileNames(dir string) error {
 
 // checkRoom asks for a file of the log, which etcd makes ahead at every start.
 func checkRoom(dir string) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return fmt.Errorf("ask for the room in %s: %w", dir, err)
+	space, err := diskspace.Of(dir)
+	if err != nil {
+		return err
 	}
-	if free := int64(fs.Bavail) * fs.Bsize; free < wal.SegmentSizeBytes {
+	if space.Below(uint64(wal.SegmentSizeBytes)) {
 		return fmt.Errorf("%w: %s: %d MiB are free, the embedded etcd makes a file of %d MiB at its start: make room on its file system, then start again",
-			ErrDiskFull, dir, free>>20, wal.SegmentSizeBytes>>20)
+			ErrDiskFull, dir, space.FreeBytes>>20, wal.SegmentSizeBytes>>20)
 	}
 	return nil
 }

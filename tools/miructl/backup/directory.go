@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
 )
 
 // reserveBytes is what a backup leaves free on its disk, or a tenth of a smaller
@@ -57,11 +59,8 @@ func (c *creation) checkSpace() error {
 
 // diskSpace returns zeros if the file system does not tell its size.
 func diskSpace(dir string) (free, total uint64) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, 0
-	}
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize)
+	space, _ := diskspace.Of(dir)
+	return space.FreeBytes, space.CapacityBytes
 }
 
 func isFull(err error) bool {
