@@ -46,6 +46,9 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 // refresh brings the picture and the findings up to date for a request. However
 // many requests come, this takes a tenth of the keeper's time at most.
 func (k *keeper) refresh() {
+	if p := k.placing.picture; p == nil || !p.Settled {
+		return // the first reports are arriving: a request would act on a part of them
+	}
 	if now := time.Now(); now.After(k.placing.nextRefresh) {
 		k.repaint(now)
 		k.placing.nextRefresh = now.Add(10 * time.Since(now))

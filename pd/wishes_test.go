@@ -159,6 +159,8 @@ func TestTheNextDriverEndsWhatWasBegun(t *testing.T) {
 		step.asked.Shard = 1
 		want := slices.DeleteFunc([]uint64{1, 2, 3, 4}, func(s uint64) bool { return slices.Contains(step.left, s) })
 		m.takeOneStep(config, step.asked)
+		// A follower leaves in one step, so the next driver needs no operator for it.
+		removed := step.asked.From != 0 && !slices.Contains(m.membersOf(1), step.asked.From)
 		if m.rested(want) == nil {
 			t.Fatalf("%v was over after one step: the test says nothing", step.asked)
 		}
@@ -170,6 +172,10 @@ func TestTheNextDriverEndsWhatWasBegun(t *testing.T) {
 			}
 			return m.rested(want)
 		})
+		if removed {
+			next.stop(t)
+			continue
+		}
 		ops, err := m.client.Placement().ListOperators(t.Context(), 1)
 		if err != nil || len(ops.History) == 0 || ops.History[0].Number <= last {
 			t.Fatalf("after operator %d of another driver came %v: %v", last, ops, err)
