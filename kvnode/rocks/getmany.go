@@ -10,7 +10,7 @@ const (
 )
 
 // GetMany reads hot keys from memory and the others from RocksDB, one by one.
-// MultiGetCF of grocksdb is no faster, and if one key fails it drops the values
+// MultiGetCF of grocksdb costs about the same, and if one key fails it drops the values
 // of all others without freeing them.
 func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	scratch := make([]byte, 2*usualBytes)
