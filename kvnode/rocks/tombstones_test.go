@@ -54,8 +54,9 @@ func TestTombstonesFromBeforeAStartAreCompacted(t *testing.T) {
 func TestTombstonesAboveTheLastLevelAreCompacted(t *testing.T) {
 	e, f := withSpace(t)
 	check(t, e.db.SetOptionsCF(f.handle, []string{"max_bytes_for_level_base"}, []string{"400000"}))
+	// Long keys fill the level. Large values would make RocksDB compact tombstones itself.
 	for i, key := range between(0, 100) {
-		check(t, e.db.PutCF(e.options.write, f.handle, key, blockValue(i)))
+		check(t, e.db.PutCF(e.options.write, f.handle, append(key, blockValue(i)...), nil))
 	}
 	putKeys(t, f, between(3*runKeys, 3*runKeys+1))
 	f.compact(grocksdb.Range{}, grocksdb.KForce)
