@@ -8,56 +8,56 @@ import (
 )
 
 var rules = map[string]func([]Package) []Violation{
-	"storeys": Storeys,
-	"borders": Borders,
-	"core":    PureCore,
-	"doors":   Doors,
-	"names":   Names,
-	"sizes":   Sizes,
-	"mains":   Mains,
-	"sleeps":  Sleeps,
+	"layers":   Layers,
+	"borders":  Borders,
+	"core":     PureCore,
+	"comments": PackageComments,
+	"names":    Names,
+	"sizes":    Sizes,
+	"mains":    Mains,
+	"sleeps":   Sleeps,
 }
 
-func TestTheHouseKeepsItsPlan(t *testing.T) {
-	house, err := Load("../..")
+func TestTheModuleFollowsEveryRule(t *testing.T) {
+	packages, err := Load("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(house) < 10 {
-		t.Fatalf("found only %d packages", len(house))
+	if len(packages) < 10 {
+		t.Fatalf("found only %d packages", len(packages))
 	}
 	for name, rule := range rules {
 		t.Run(name, func(t *testing.T) {
-			for _, v := range rule(house) {
+			for _, v := range rule(packages) {
 				t.Error(v)
 			}
 		})
 	}
 }
 
-// Each violation is planted in a house of one file, and the rule named must
+// Each violation is planted in a module of one file, and the rule named must
 // find it.
 func TestEveryRuleFindsAPlantedViolation(t *testing.T) {
 	for _, c := range []struct {
 		rule, file, source string
 		want               string // "" if this is allowed
 	}{
-		{"storeys", "attic/a.go", `package attic`, "has no storey"},
-		{"storeys", "shard/a.go", importing("kvnode/store"), "does not stand below"},
-		{"storeys", "internal/ident/a.go", importing("shard/partition"), "does not stand below"},
-		{"storeys", "proto/kvpb/a.go", importing("internal/ident"), "does not stand below"},
-		{"storeys", "internal/vtcodec/a.go", importing("proto/kvpb"), ""},
-		{"storeys", "shard/engine/a.go", importing("shard/engine/mem"), "does not stand below"},
-		{"storeys", "shard/engine/mem/a.go", importing("shard/engine"), ""},
-		{"storeys", "shard/engine/enginetest/a.go", importing("shard/engine"), ""},
-		{"storeys", "shard/engine/enginetest/a.go", importing("shard/engine/mem"), "does not stand below"},
-		{"storeys", "shard/command/a.go", importing("shard/raftlog"), "does not stand below"},
-		{"storeys", "pd/cluster/a.go", importing("pd/placement"), "does not stand below"},
-		{"storeys", "pd/schedule/a.go", importing("pd/cluster"), ""},
-		{"storeys", "pd/client/a.go", importing("pd"), "does not stand below"},
-		{"storeys", "router/a.go", importing("router/cmd/miruvor-router"), "does not stand below"},
-		{"storeys", "tools/miruload/a.go", importing("tools/miructl"), "does not stand below"},
-		{"storeys", "tools/miruload/a.go", importing("tools/internal/proc"), ""},
+		{"layers", "attic/a.go", `package attic`, "has no layer"},
+		{"layers", "shard/a.go", importing("kvnode/store"), "does not stand below"},
+		{"layers", "internal/ident/a.go", importing("shard/partition"), "does not stand below"},
+		{"layers", "proto/kvpb/a.go", importing("internal/ident"), "does not stand below"},
+		{"layers", "internal/vtcodec/a.go", importing("proto/kvpb"), ""},
+		{"layers", "shard/engine/a.go", importing("shard/engine/mem"), "does not stand below"},
+		{"layers", "shard/engine/mem/a.go", importing("shard/engine"), ""},
+		{"layers", "shard/engine/enginetest/a.go", importing("shard/engine"), ""},
+		{"layers", "shard/engine/enginetest/a.go", importing("shard/engine/mem"), "does not stand below"},
+		{"layers", "shard/command/a.go", importing("shard/raftlog"), "does not stand below"},
+		{"layers", "pd/cluster/a.go", importing("pd/placement"), "does not stand below"},
+		{"layers", "pd/schedule/a.go", importing("pd/cluster"), ""},
+		{"layers", "pd/client/a.go", importing("pd"), "does not stand below"},
+		{"layers", "router/a.go", importing("router/cmd/miruvor-router"), "does not stand below"},
+		{"layers", "tools/miruload/a.go", importing("tools/miructl"), "does not stand below"},
+		{"layers", "tools/miruload/a.go", importing("tools/internal/proc"), ""},
 
 		{"borders", "kvnode/a.go", importing("pd/meta"), "through pd/client"},
 		{"borders", "kvnode/a.go", importing("pd/client"), ""},
@@ -86,8 +86,8 @@ func TestEveryRuleFindsAPlantedViolation(t *testing.T) {
 		{"core", "shard/engine/enginetest/a.go", `package enginetest; func f() { go f() }`, ""},
 		{"core", "kvnode/a.go", `package kvnode; import "net"; func f() { go f() }`, ""},
 
-		{"doors", "pd/a.go", `package pd`, "no package comment"},
-		{"doors", "pd/a.go", "// Package pd is.\npackage pd", ""},
+		{"comments", "pd/a.go", `package pd`, "no package comment"},
+		{"comments", "pd/a.go", "// Package pd is.\npackage pd", ""},
 		{"names", "internal/util/a.go", `package util`, "says nothing"},
 		{"names", "kvnode/store/common/a.go", `package common`, "says nothing"},
 		{"sizes", "pd/a.go", "package pd\n" + strings.Repeat("\n", maxFileLines), "has 451 lines"},

@@ -74,16 +74,15 @@ var borders = []border{
 
 // closed lists packages that may import nothing of ours but what is named.
 var closed = map[string][]string{
-	// Programs of others take it in: what it does as a router does, and no more
-	// (docs/design/0006-calls-on-streams.md).
+	// Other programs import it, so it must stay small.
 	"router/client": {"proto", "internal/address", "internal/callstream", "internal/dial", "internal/session"},
 	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
 }
 
 // Borders finds imports that belong to somebody else.
-func Borders(house []Package) []Violation {
+func Borders(packages []Package) []Violation {
 	var found []Violation
-	for _, p := range house {
+	for _, p := range packages {
 		for _, f := range p.Files {
 			for _, imported := range f.imports() {
 				found = append(found, crossings(p.Path, f, imported)...)
@@ -113,7 +112,7 @@ func (b border) holds(imported string) bool {
 }
 
 // admits reports whether the importer may cross. pd/client is a library for
-// others that lives in pd's house: what only pd may do it may not.
+// others and does not share the privileges of pd.
 func (b border) admits(importer string) bool {
 	if within(importer, "pd/client") && b.imported == "go.etcd.io/etcd" {
 		return false

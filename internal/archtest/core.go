@@ -8,46 +8,46 @@ import (
 
 // The pure core is shard and all below it: it takes input and returns work.
 // What the simulator runs is exactly what the store runs only as long as no
-// goroutine, clock, socket, file or dice of its own decides anything there.
+// goroutine, clock, socket, file or random source decides anything there.
 
-// worldly lists imports that reach out of the pure core.
-var worldly = []string{
+// impureImports lists imports that reach out of the pure core.
+var impureImports = []string{
 	"net", "os", "syscall", "golang.org/x/sys", "C", "unsafe", "crypto/rand", "math/rand",
 	"log", "google.golang.org/grpc", "github.com/prometheus",
 }
 
-// clockwork lists what package time does; its types may be used.
-var clockwork = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
+// clockFunctions lists what package time does; its types may be used.
+var clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
 // PureCore finds goroutines, clocks, sockets, files and chance in shard.
 // Packages whose name ends in "test" are suites for others' tests and may use
 // what a test may.
-func PureCore(house []Package) []Violation {
+func PureCore(packages []Package) []Violation {
 	var found []Violation
-	for _, p := range house {
+	for _, p := range packages {
 		if !within(p.Path, "shard") || suite(p.Path) {
 			continue
 		}
 		for _, f := range p.source() {
-			found = append(found, worldlyImports(f)...)
-			found = append(found, worldlyActs(f)...)
+			found = append(found, impureImportsImports(f)...)
+			found = append(found, impureImportsActs(f)...)
 		}
 	}
 	return found
 }
 
-func worldlyImports(f *File) []Violation {
+func impureImportsImports(f *File) []Violation {
 	var found []Violation
 	for _, imported := range f.imports() {
 		// The second version of math/rand takes its source as an argument.
-		if imported != "math/rand/v2" && withinAny(imported, worldly) {
+		if imported != "math/rand/v2" && withinAny(imported, impureImports) {
 			found = append(found, Violation{f.Name, fmt.Sprintf("imports %s: the pure core has no goroutine, clock, socket, file or chance", imported)})
 		}
 	}
 	return found
 }
 
-func worldlyActs(f *File) []Violation {
+func impureImportsActs(f *File) []Violation {
 	var found []Violation
 	ast.Inspect(f.AST, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -55,7 +55,7 @@ func worldlyActs(f *File) []Violation {
 			found = append(found, Violation{f.at(n), "starts a goroutine: the pure core returns work, the store runs it"})
 		case *ast.SelectorExpr:
 			pkg, ok := n.X.(*ast.Ident)
-			if ok && pkg.Name == "time" && slices.Contains(clockwork, n.Sel.Name) {
+			if ok && pkg.Name == "time" && slices.Contains(clockFunctions, n.Sel.Name) {
 				found = append(found, Violation{f.at(n), fmt.Sprintf("calls time.%s: in the pure core time is an argument", n.Sel.Name)})
 			}
 		}

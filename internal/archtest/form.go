@@ -16,13 +16,13 @@ const (
 	maxMainLines = 60
 )
 
-// nameless are package names that say nothing.
-var nameless = []string{"util", "utils", "common", "helper", "helpers", "misc", "pkg", "shared", "base"}
+// vagueNames are package names that say nothing.
+var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc", "pkg", "shared", "base"}
 
-// Doors finds packages without a package comment.
-func Doors(house []Package) []Violation {
+// PackageComments finds packages without a package comment.
+func PackageComments(packages []Package) []Violation {
 	var found []Violation
-	for _, p := range house {
+	for _, p := range packages {
 		documented := func(f *File) bool { return f.AST.Doc != nil }
 		source := p.source()
 		if len(source) == 0 {
@@ -36,11 +36,11 @@ func Doors(house []Package) []Violation {
 }
 
 // Names finds packages whose name says nothing.
-func Names(house []Package) []Violation {
+func Names(packages []Package) []Violation {
 	var found []Violation
-	for _, p := range house {
+	for _, p := range packages {
 		for _, part := range strings.Split(p.Path, "/") {
-			if slices.Contains(nameless, part) {
+			if slices.Contains(vagueNames, part) {
 				found = append(found, Violation{p.Path, fmt.Sprintf("%q says nothing: name what it holds", part)})
 			}
 		}
@@ -49,9 +49,9 @@ func Names(house []Package) []Violation {
 }
 
 // Sizes finds files and functions that hold more than one idea.
-func Sizes(house []Package) []Violation {
+func Sizes(packages []Package) []Violation {
 	var found []Violation
-	for _, f := range written(house) {
+	for _, f := range written(packages) {
 		if f.Lines > maxFileLines {
 			found = append(found, Violation{f.Name, fmt.Sprintf("has %d lines, more than %d: part its ideas", f.Lines, maxFileLines)})
 		}
@@ -66,9 +66,9 @@ func Sizes(house []Package) []Violation {
 }
 
 // Mains finds main files that do more than wire, and work done before main.
-func Mains(house []Package) []Violation {
+func Mains(packages []Package) []Violation {
 	var found []Violation
-	for _, f := range written(house) {
+	for _, f := range written(packages) {
 		for _, fn := range functions(f) {
 			if fn.Recv != nil || f.Test {
 				continue
@@ -85,9 +85,9 @@ func Mains(house []Package) []Violation {
 }
 
 // written lists the files that people write.
-func written(house []Package) []*File {
+func written(packages []Package) []*File {
 	var files []*File
-	for _, p := range house {
+	for _, p := range packages {
 		for _, f := range p.Files {
 			if !f.Generated {
 				files = append(files, f)

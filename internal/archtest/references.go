@@ -41,10 +41,10 @@ func Numbers(page string) map[string]bool {
 }
 
 // References finds comments that name a number which nothing explains.
-func References(known map[string]bool) func(house []Package) []Violation {
-	return func(house []Package) []Violation {
+func References(known map[string]bool) func(packages []Package) []Violation {
+	return func(packages []Package) []Violation {
 		var found []Violation
-		for _, f := range written(house) {
+		for _, f := range written(packages) {
 			for _, group := range f.AST.Comments {
 				found = append(found, f.unexplained(group, known)...)
 			}

@@ -10,7 +10,7 @@ func TestEveryRuleThatACommentNamesIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	house, err := Load("../..")
+	packages, err := Load("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -18,7 +18,7 @@ func TestEveryRuleThatACommentNamesIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range References(Numbers(string(page) + string(levels)))(house) {
+	for _, v := range References(Numbers(string(page) + string(levels)))(packages) {
 		t.Error(v)
 	}
 }

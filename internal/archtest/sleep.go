@@ -5,9 +5,9 @@ import "go/ast"
 // Sleeps finds time.Sleep where it stands in place of a condition. A test may
 // sleep in a loop that looks at one. Every other sleep says on its line why
 // nothing better will do.
-func Sleeps(house []Package) []Violation {
+func Sleeps(packages []Package) []Violation {
 	var found []Violation
-	for _, f := range written(house) {
+	for _, f := range written(packages) {
 		var loop ast.Node // the outermost loop around the node
 		ast.Inspect(f.AST, func(n ast.Node) bool {
 			if n == nil {

@@ -38,7 +38,7 @@ func (v Violation) String() string { return v.Where + ": " + v.What }
 // Load parses the Go files of the module at root; nested modules, test data
 // and hidden directories are not part of it.
 func Load(root string) ([]Package, error) {
-	var house []Package
+	var packages []Package
 	err := filepath.WalkDir(root, func(dir string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() {
 			return err
@@ -48,11 +48,11 @@ func Load(root string) ([]Package, error) {
 		}
 		p, err := loadPackage(root, dir)
 		if err == nil && len(p.Files) > 0 {
-			house = append(house, p)
+			packages = append(packages, p)
 		}
 		return err
 	})
-	return house, err
+	return packages, err
 }
 
 // foreign reports whether a directory lies outside of the module, by the rules
@@ -117,7 +117,7 @@ func (f *File) imports() []string {
 }
 
 // ours reports whether an import, as imports returns it, is of this module.
-func ours(imported string) bool { return storeyOf(imported) >= 0 }
+func ours(imported string) bool { return layerOf(imported) >= 0 }
 
 // forTests reports whether only tests run the file.
 func (f *File) forTests() bool { return f.Test || suite(path.Dir(f.Name)) }

@@ -7,10 +7,10 @@ import (
 
 const module = "github.com/miruvor/miruvor/"
 
-// storeys lists packages bottom up; a name stands for what lies below it too,
-// and the longest name counts. A package may import any lower storey, and its
-// own storey only as neighbours says.
-var storeys = [][]string{
+// layers lists packages bottom up; a name stands for what lies below it too,
+// and the longest name counts. A package may import any lower layer, and its
+// own layer only as neighbours says.
+var layers = [][]string{
 	{"proto", "internal"},
 	{"shard/partition", "shard/command", "shard/engine", "shard/raftlog"},
 	{"shard"},
@@ -23,7 +23,7 @@ var storeys = [][]string{
 	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools"},
 }
 
-// neighbours are the imports allowed within a storey: importer to imported.
+// neighbours are the imports allowed within a layer: importer to imported.
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
@@ -38,12 +38,12 @@ var neighbours = map[string][]string{
 	"pd/schedule":  {"pd/cluster", "pd/placement", "pd/operator"},
 }
 
-// Storeys finds imports that do not point down.
-func Storeys(house []Package) []Violation {
+// Layers finds imports that do not point down.
+func Layers(packages []Package) []Violation {
 	var found []Violation
-	for _, p := range house {
-		if storeyOf(p.Path) < 0 {
-			found = append(found, Violation{p.Path, "has no storey: give it one in internal/archtest/storeys.go"})
+	for _, p := range packages {
+		if layerOf(p.Path) < 0 {
+			found = append(found, Violation{p.Path, "has no layer: give it one in internal/archtest/layers.go"})
 			continue
 		}
 		for _, f := range p.source() {
@@ -58,8 +58,8 @@ func Storeys(house []Package) []Violation {
 }
 
 func standsBelow(imported, importer string) bool {
-	if storeyOf(imported) != storeyOf(importer) {
-		return storeyOf(imported) < storeyOf(importer)
+	if layerOf(imported) != layerOf(importer) {
+		return layerOf(imported) < layerOf(importer)
 	}
 	if suite(importer) && path.Dir(importer) == imported {
 		return true // a suite stands on what it is for
@@ -75,10 +75,10 @@ func standsBelow(imported, importer string) bool {
 	return false
 }
 
-// storeyOf returns the height of a package, or -1 if the plan does not name it.
-func storeyOf(pkg string) int {
+// layerOf returns the height of a package, or -1 if the plan does not name it.
+func layerOf(pkg string) int {
 	height, longest := -1, 0
-	for i, names := range storeys {
+	for i, names := range layers {
 		for _, name := range names {
 			if within(pkg, name) && len(name) > longest {
 				height, longest = i, len(name)
