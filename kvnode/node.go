@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/listen"
@@ -202,7 +203,7 @@ func (n *Node) listenAndServe() {
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.transport.Register(n.hops)
-	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n})
+	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n, unsent: budget.Budget{Max: maxUnsentBytes}})
 	n.server = grpc.NewServer(n.hops.Take(creds))
 	grpc_health_v1.RegisterHealthServer(n.server, n.health)
 	reflection.Register(n.server)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -21,8 +22,8 @@ const maxInflightPerStream = 32 << 10
 // shardsServer serves routers.
 type shardsServer struct {
 	kvpb.UnimplementedShardsServer
-	node    *Node
-	untaken untaken
+	node   *Node
+	unsent budget.Budget
 }
 
 // visitors counts the streams of routers, so that a node that stops can wait
@@ -86,7 +87,7 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	serving := callstream.Serving{
 		Name: "store", MaxInflight: maxInflightPerStream,
 		Stopping: s.node.stopping, Start: s.start,
-		Heft: callstream.Heft{Weight: readBytes, Left: s.untaken.leave},
+		Budget: &s.unsent, Cost: readBytes,
 	}
 	return serving.Serve(stream)
 }
@@ -113,5 +114,5 @@ func (s *shardsServer) start(_ context.Context, calls []*kvpb.Request, answers *
 func land(r *store.Request, response *kvpb.Response) {
 	v := r.Context.(*visit)
 	response.TookUs = uint32(min(time.Since(v.came).Microseconds(), math.MaxUint32))
-	v.answers.Land(r.Call.SizeVT(), v.server.untaken.admit(response))
+	v.answers.Land(r.Call.SizeVT(), admit(&v.server.unsent, response))
 }

@@ -74,9 +74,11 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	}
 	crowd := listen.Limit(l, r.config.MaxClients)
 	d.listener = crowd
+	unsent := func() float64 { return float64(s.held.budget.Used()) }
 	registry.MustRegister(
 		gauge("grpc_connections", "Open gRPC connections.", func() float64 { return float64(crowd.Open()) }),
-		gauge("untaken_bytes", "Bytes of large answers that gRPC clients have not taken.", func() float64 { return float64(s.held.bytes.Load()) }),
+		gauge("unsent_response_bytes", "Bytes of large responses that gRPC clients have not read yet.", unsent),
+		gauge("untaken_bytes", "Alias of miruvor_router_unsent_response_bytes.", unsent),
 	)
 	r.grpc, r.doors = d, append(r.doors, d)
 	return nil

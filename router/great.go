@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -20,10 +21,8 @@ import (
 // value of at most ordinaryBytes, and is told the length of a longer one.
 type greatValues struct {
 	room *semaphore.Weighted
-	// untaken is what clients have not taken of their answers, of max that there may
-	// be.
-	untaken func() int64
-	max     int64
+	// unsent holds the responses that gRPC clients have not read.
+	unsent *budget.Budget
 	// forsaken is how much of it others have waited for in vain.
 	forsaken atomic.Int64
 }
@@ -44,8 +43,8 @@ const (
 	storePatience = 3 * time.Second
 )
 
-func newGreatValues(h *held) *greatValues {
-	return &greatValues{room: semaphore.NewWeighted(maxGreatBytes), untaken: h.bytes.Load, max: h.max}
+func newGreatValues(unsent *budget.Budget) *greatValues {
+	return &greatValues{room: semaphore.NewWeighted(maxGreatBytes), unsent: unsent}
 }
 
 // enter waits until there is room, for those first who came first. Whoever gets it
@@ -70,7 +69,7 @@ func (g *greatValues) enter(ctx context.Context, bytes int64) (leave func(), err
 func (g *greatValues) ebb(ctx context.Context) error {
 	for end := time.Now().Add(patience); g.crowded(); {
 		if !time.Now().Before(end) {
-			g.forsaken.Store(g.untaken())
+			g.forsaken.Store(g.unsent.Used())
 			return nil
 		}
 		select {
@@ -85,12 +84,12 @@ func (g *greatValues) ebb(ctx context.Context) error {
 // crowded reports whether clients have yet to take more than half of what is left
 // to those who do.
 func (g *greatValues) crowded() bool {
-	untaken, forsaken := g.untaken(), g.forsaken.Load()
-	if untaken < forsaken {
-		g.forsaken.CompareAndSwap(forsaken, untaken)
-		forsaken = untaken
+	unsent, forsaken := g.unsent.Used(), g.forsaken.Load()
+	if unsent < forsaken {
+		g.forsaken.CompareAndSwap(forsaken, unsent)
+		forsaken = unsent
 	}
-	return untaken-forsaken > (g.max-forsaken)/2
+	return unsent-forsaken > (g.unsent.Max-forsaken)/2
 }
 
 // longest is the longest value that an attempt may bring, 0 if any.

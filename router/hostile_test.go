@@ -263,7 +263,7 @@ func TestAnswersThatNobodyTakesAreBounded(t *testing.T) {
 			ask(ctx, conn, "large")
 			put := &kvpb.PutRequest{Key: []byte("large"), Value: []byte(strings.Repeat("w", value)), ReturnPrevious: true}
 			waittest.Until(t, "a large answer is refused, and left out beside a write", func() bool {
-				if now := h.metric(t, "miruvor_router_untaken_bytes"); now > bound {
+				if now := h.metric(t, "miruvor_router_unsent_response_bytes"); now > bound {
 					t.Fatalf("%.0f bytes are held, %d may be", now, bound)
 				}
 				// Of those that were asked for at first some may have been turned

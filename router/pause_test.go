@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -36,8 +37,8 @@ func TestAttemptsThatFollowedHintsDoNotMakePausesLonger(t *testing.T) {
 // time.
 func TestClientsThatNeverTakeHoldUpGreatValuesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &held{max: 256 << 20}
-		h.grow(200 << 20)
+		h := &budget.Budget{Max: 256 << 20}
+		h.ForceAcquire(200 << 20)
 		g := newGreatValues(h)
 		fetch := func(times int) time.Duration {
 			began := time.Now()
@@ -53,15 +54,15 @@ func TestClientsThatNeverTakeHoldUpGreatValuesOnce(t *testing.T) {
 		if took := fetch(20); took < patience || took > 2*patience {
 			t.Errorf("it took %v", took)
 		}
-		h.grow(40 << 20) // of another client that does not
+		h.ForceAcquire(40 << 20) // of another client that does not
 		if took := fetch(20); took < patience || took > 2*patience {
 			t.Errorf("with one more it took %v", took)
 		}
-		h.shrink(240 << 20) // they have left
+		h.Release(240 << 20) // they have left
 		if took := fetch(20); took > 0 {
 			t.Errorf("with nobody to wait for it took %v", took)
 		}
-		h.grow(140 << 20) // of clients that may yet take them
+		h.ForceAcquire(140 << 20) // of clients that may yet take them
 		if took := fetch(1); took < patience {
 			t.Errorf("new ones were waited for for %v", took)
 		}
@@ -71,7 +72,7 @@ func TestClientsThatNeverTakeHoldUpGreatValuesOnce(t *testing.T) {
 // Great values of a store that does not answer keep no room from those of others.
 func TestAStoreThatDoesNotAnswerKeepsNoRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGreatValues(&held{max: 256 << 20})
+		g := newGreatValues(&budget.Budget{Max: 256 << 20})
 		began := time.Now()
 		silent, err := g.enter(t.Context(), maxGreatBytes)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/internal/telemetry"
@@ -140,9 +141,9 @@ func (r *Router) connect(registry *prometheus.Registry) error {
 func (r *Router) listen(registry *prometheus.Registry) error {
 	s := &server{
 		control: r.control, config: r.config, scans: make(chan struct{}, r.config.MaxScans), stopping: r.stopping,
-		held: &held{max: r.config.MaxHeldBytes, admission: &r.control.admission},
+		held: &held{budget: &budget.Budget{Max: r.config.MaxHeldBytes}, admission: &r.control.admission},
 	}
-	r.control.great = newGreatValues(s.held)
+	r.control.great = newGreatValues(s.held.budget)
 	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {
 			return err

@@ -19,7 +19,7 @@ func (s *server) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 		Start: func(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 			s.startAll(context.WithValue(ctx, queueKey{}, waiting), requests, answers)
 		},
-		Heft: callstream.Heft{Weight: weightOf, Left: s.held.shrink},
+		Budget: s.held.budget, Cost: weightOf,
 	}
 	return serving.Serve(stream)
 }

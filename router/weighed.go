@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -21,59 +22,30 @@ func (h *held) weigh(ctx context.Context, request any, _ *grpc.UnaryServerInfo, 
 	case *kvpb.BatchGetResponse:
 		return h.carry(m, m.SizeVT())
 	case interface {
-		message
+		vtcodec.Message
 		GetPrevious() *kvpb.Record
 	}:
 		return h.carryWrite(m, m.GetPrevious())
 	case *kvpb.BatchWriteResponse:
 		r := &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: m}}
-		return h.weighed(m, weightOf(h.admit(r))), nil
+		return vtcodec.Charge(m, h.budget, weightOf(h.admit(r))), nil
 	}
 	return answer, nil
 }
 
-// message is one that the codec writes.
-type message interface {
-	SizeVT() int
-	MarshalToSizedBufferVT(to []byte) (int, error)
-}
-
-func (h *held) carry(m message, size int) (any, error) {
-	n := counted(size)
-	if !h.grow(n) {
+func (h *held) carry(m vtcodec.Message, size int) (any, error) {
+	n := budget.Cost(size)
+	if !h.budget.TryAcquire(n) {
 		return nil, kvpb.Error(h.busy())
 	}
-	return h.weighed(m, n), nil
+	return vtcodec.Charge(m, h.budget, n), nil
 }
 
-func (h *held) carryWrite(m message, previous *kvpb.Record) (any, error) {
-	n := counted(len(previous.GetValue()))
-	if !h.grow(n) {
+func (h *held) carryWrite(m vtcodec.Message, previous *kvpb.Record) (any, error) {
+	n := budget.Cost(len(previous.GetValue()))
+	if !h.budget.TryAcquire(n) {
 		omitOf(previous)
 		n = 0
 	}
-	return h.weighed(m, n), nil
-}
-
-func (h *held) weighed(m message, weight int) any {
-	if weight == 0 {
-		return m
-	}
-	return &weighed{m, weight, h}
-}
-
-// weighed is an answer whose memory is counted until it has left.
-type weighed struct {
-	message
-
-	weight int
-	held   *held
-}
-
-var _ vtcodec.Weighed = (*weighed)(nil)
-
-// Leaving implements vtcodec.Weighed.
-func (w *weighed) Leaving() func() {
-	weight, held := w.weight, w.held
-	return func() { held.shrink(weight) }
+	return vtcodec.Charge(m, h.budget, n), nil
 }

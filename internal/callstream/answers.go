@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -25,10 +26,9 @@ const (
 // Invariant: used counts the calls read whose answers were not sent, bytes
 // their sizes and those of their answers.
 type Answers struct {
-	ctx  context.Context
-	max  int
-	heft Heft
-	wake chan struct{}
+	ctx    context.Context
+	server *Serving
+	wake   chan struct{}
 
 	mu     sync.Mutex
 	room   *sync.Cond // for the reader: used or bytes shrank
@@ -47,8 +47,8 @@ type answer struct {
 	bytes    int // of the call and the answer
 }
 
-func newAnswers(ctx context.Context, maxInflight int, heft Heft) *Answers {
-	a := &Answers{ctx: ctx, max: maxInflight, heft: heft, wake: make(chan struct{}, 1)}
+func newAnswers(ctx context.Context, s *Serving) *Answers {
+	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1)}
 	a.room = sync.NewCond(&a.mu)
 	context.AfterFunc(ctx, func() {
 		a.mu.Lock()
@@ -65,7 +65,7 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	defer a.mu.Unlock()
 	for n < len(calls) {
 		bytes := calls[n].SizeVT()
-		for a.ctx.Err() == nil && (a.used >= a.max || a.used > 0 && a.bytes+bytes > maxStreamBytes) {
+		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || a.used > 0 && a.bytes+bytes > maxStreamBytes) {
 			if n > 0 {
 				return n
 			}
@@ -113,7 +113,17 @@ func (a *Answers) close() {
 	dropped := a.ready
 	a.ready, a.closed = nil, true
 	a.mu.Unlock()
-	a.heft.drop(dropped)
+	a.server.Budget.Release(a.cost(dropped))
+}
+
+// cost returns the bytes of the budget that answers hold.
+func (a *Answers) cost(answers []answer) (n int) {
+	if a.server.Budget != nil {
+		for _, x := range answers {
+			n += a.server.Cost(x.response)
+		}
+	}
+	return n
 }
 
 func (a *Answers) signal() {
@@ -135,8 +145,8 @@ func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 		}
 		for rest := a.sender; len(rest) > 0; {
 			n := fill(&message, rest)
-			if err := to.SendMsg(a.heft.of(&message)); err != nil {
-				a.heft.drop(rest[n:])
+			if err := to.SendMsg(vtcodec.Charge(&message, a.server.Budget, a.cost(rest[:n]))); err != nil {
+				a.server.Budget.Release(a.cost(rest[n:]))
 				return err
 			}
 			a.release(rest[:n])

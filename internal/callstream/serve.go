@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -21,8 +22,10 @@ type Serving struct {
 	Name string
 	// MaxInflight bounds the calls of one stream whose answers were not sent.
 	MaxInflight int
-	// Heft counts what the caller does not take.
-	Heft Heft
+	// Budget, if not nil, bounds unsent responses. Start acquires the Cost of each
+	// response before it calls Land; the stream releases it.
+	Budget *budget.Budget
+	Cost   func(*kvpb.Response) int
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
 	// Start takes the calls of a message, or a part of one. It must not wait,
@@ -36,7 +39,7 @@ type Serving struct {
 func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	answers := newAnswers(ctx, s.MaxInflight, s.Heft)
+	answers := newAnswers(ctx, s)
 	defer answers.close()
 	go s.read(ctx, stream, answers) // ends with the stream, soon after this function returns
 

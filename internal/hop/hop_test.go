@@ -22,9 +22,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -206,28 +208,21 @@ func TestAnErrorMayQuoteAKey(t *testing.T) {
 	}
 }
 
-// heavy counts how often it has left.
-type heavy struct {
-	*kvpb.Requests
-
-	left int
-}
-
-func (h *heavy) Leaving() func() { return func() { h.left++ } }
-
-func TestAMessageThatIsWeighedHasLeftWhenItIsSent(t *testing.T) {
+func TestSendingReleasesTheCharge(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	ctx, cancel := context.WithCancel(t.Context())
 	s := open(t, ctx, r, insecure.NewCredentials())
-	sent := &heavy{Requests: get([]byte("a"))}
-	if err := s.SendMsg(sent); err != nil || sent.left != 1 {
-		t.Errorf("it has left %d times: %v", sent.left, err)
+	b := &budget.Budget{}
+	b.ForceAcquire(2)
+	sent := vtcodec.Charge(get([]byte("a")), b, 1)
+	if err := s.SendMsg(sent); err != nil || b.Used() != 1 {
+		t.Errorf("%d bytes are charged after a send: %v", b.Used(), err)
 	}
 	cancel()
 	<-r.left
-	lost := &heavy{Requests: get([]byte("a"))}
-	if err := s.SendMsg(lost); err == nil || lost.left != 1 {
-		t.Errorf("one that was not sent has left %d times: %v", lost.left, err)
+	lost := vtcodec.Charge(get([]byte("a")), b, 1)
+	if err := s.SendMsg(lost); err == nil || b.Used() != 0 {
+		t.Errorf("%d bytes are charged after a failed send: %v", b.Used(), err)
 	}
 }
 

@@ -22,8 +22,8 @@ type stream struct{ drpc.Stream }
 // why.
 func (s stream) SendMsg(m any) error {
 	err := s.MsgSend(m, encoding{})
-	if w, ok := m.(vtcodec.Weighed); ok {
-		w.Leaving()() // nothing of it is kept here
+	if c, ok := m.(*vtcodec.Charged); ok {
+		c.Budget.Release(c.Bytes) // unlike gRPC, this stream has no send queue
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return err

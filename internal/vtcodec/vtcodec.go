@@ -31,9 +31,9 @@ func New() encoding.CodecV2 { return codec{other: encoding.GetCodecV2("proto")} 
 
 type codec struct{ other encoding.CodecV2 }
 
-// marshaler is what protoc-gen-go-vtproto gives a message with the features
+// Message is what protoc-gen-go-vtproto gives a message with the features
 // marshal and size.
-type marshaler interface {
+type Message interface {
 	SizeVT() int
 	MarshalToSizedBufferVT(to []byte) (int, error)
 }
@@ -45,12 +45,12 @@ type unmarshaler interface{ UnmarshalVT(from []byte) error }
 func (codec) Name() string { return "proto" }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	m, ok := v.(marshaler)
+	m, ok := v.(Message)
 	if !ok {
 		return c.other.Marshal(v)
 	}
-	if w, ok := v.(Weighed); ok {
-		return marshalWeighed(w)
+	if charged, ok := v.(*Charged); ok {
+		return charged.marshal()
 	}
 	size := m.SizeVT()
 	if mem.IsBelowBufferPoolingThreshold(size) {
@@ -71,7 +71,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // fill writes m into to, which is exactly as long as m said it would be. A
 // message that changed in between would be sent with garbage in front.
-func fill(m marshaler, to []byte) error {
+func fill(m Message, to []byte) error {
 	n, err := m.MarshalToSizedBufferVT(to)
 	if err != nil {
 		return fmt.Errorf("marshal %T: %w", m, err)
@@ -95,7 +95,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 // Append writes a message behind what a buffer holds, for those who frame it
 // themselves.
 func Append(to []byte, v any) ([]byte, error) {
-	m, ok := v.(marshaler)
+	m, ok := v.(Message)
 	if !ok {
 		return proto.MarshalOptions{}.MarshalAppend(to, v.(proto.Message))
 	}

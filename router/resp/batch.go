@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -38,7 +39,7 @@ const (
 type batch struct {
 	ctx    context.Context
 	store  Store
-	budget *budget
+	budget *budget.Budget
 	flush  func() // sends the answers that have been gathered
 	seed   maphash.Seed
 
@@ -87,7 +88,7 @@ type slot struct {
 	land   func(*kvpb.Response)
 }
 
-func newBatch(ctx context.Context, s Store, b *budget, flush func()) *batch {
+func newBatch(ctx context.Context, s Store, b *budget.Budget, flush func()) *batch {
 	timer := time.NewTimer(patience)
 	timer.Stop()
 	return &batch{
@@ -185,12 +186,20 @@ func (b *batch) push(a ask) ref {
 	return ref{s, 0}
 }
 
+// maxFreeBytes bounds the small, uncharged values of one connection: one MGET may
+// ask for half a million.
+const maxFreeBytes = 1 << 20
+
 // fill is called by whoever carries the answer.
 func (b *batch) fill(s *slot, r *kvpb.Response) {
-	if n := s.valueBytes(r); n > freeBytes || n > 0 && b.small.Add(int64(n)) > maxFreeBytes {
-		if b.budget.take(n, s.write) { // what a write has replaced is nowhere else any more
+	if n := s.valueBytes(r); n > budget.FreeBytes || n > 0 && b.small.Add(int64(n)) > maxFreeBytes {
+		switch {
+		case s.write: // the value that a write replaced exists nowhere else
+			b.budget.ForceAcquire(n)
 			s.held = n
-		} else {
+		case b.budget.TryAcquire(n):
+			s.held = n
+		default:
 			r = refused(kvpb.Reason_REASON_BUSY, tooMuchHeld)
 		}
 	}
@@ -250,7 +259,7 @@ func (b *batch) settle(w *writer) {
 			at++
 		}
 		c.reply(w, answers)
-		b.budget.shrink(c.held)
+		b.budget.Release(budget.Cost(c.held))
 		clear(answers)
 		b.answers = answers
 		if len(w.buf) >= maxReplyBytes {
@@ -323,7 +332,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 func (b *batch) clear() {
 	for _, s := range b.slots[:b.used] {
 		if s.held > 0 {
-			b.budget.give(s.held)
+			b.budget.Release(s.held)
 		}
 		s.answer.Store(nil)
 		s.ask, s.merged, s.held = ask{}, nil, 0

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -154,7 +155,7 @@ func (c *conn) take(q request) {
 	case trouble == "":
 	case isHTTP(q.args[0]):
 		c.server.suspect(c.net.RemoteAddr())
-		c.reader.budget.shrink(q.bytes)
+		c.reader.budget.Release(budget.Cost(q.bytes))
 		c.quit = true
 		return
 	default:
@@ -176,7 +177,7 @@ func (c *conn) take(q request) {
 	default:
 		c.settle()
 		cmd.alone(c, &c.writer, q.args)
-		c.reader.budget.shrink(q.bytes)
+		c.reader.budget.Release(budget.Cost(q.bytes))
 		c.writer.spill()
 	}
 }

@@ -11,7 +11,7 @@
 //
 // A connection is one goroutine (conn.go) and owns all that is its own; a Server
 // (server.go) owns the listener, the list of connections and what they share:
-// the bytes they may hold together (budget.go) and the cursors of SCAN
+// the bytes they may hold together (internal/budget) and the cursors of SCAN
 // (cursors.go). Everything is bounded.
 //
 // It imports proto, shard/partition and internal; what it needs of the router is

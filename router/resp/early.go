@@ -1,6 +1,10 @@
 package resp
 
-import "io"
+import (
+	"io"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
 
 const (
 	// maxEarly bounds what is read of one client while it does not take its answers,
@@ -13,7 +17,7 @@ const (
 // both sides would wait for each other once the network holds no more.
 type early struct {
 	from   io.Reader
-	budget *budget
+	budget *budget.Budget
 	parts  [][]byte
 }
 
@@ -23,7 +27,7 @@ func (e *early) listen() error {
 	for {
 		last := len(e.parts) - 1
 		if last < 0 || len(e.parts[last]) == cap(e.parts[last]) {
-			if len(e.parts) == maxEarly || !e.budget.take(maxReadBytes, false) {
+			if len(e.parts) == maxEarly || !e.budget.TryAcquire(maxReadBytes) {
 				return nil
 			}
 			e.parts = append(e.parts, make([]byte, 0, maxReadBytes))
@@ -47,7 +51,7 @@ func (e *early) Read(b []byte) (int, error) {
 			return n, nil
 		}
 		e.parts = e.parts[1:]
-		e.budget.give(maxReadBytes)
+		e.budget.Release(maxReadBytes)
 		if n > 0 {
 			return n, nil
 		}
@@ -57,6 +61,6 @@ func (e *early) Read(b []byte) (int, error) {
 
 // drop gives back what nobody will read.
 func (e *early) drop() {
-	e.budget.give(len(e.parts) * maxReadBytes)
+	e.budget.Release(len(e.parts) * maxReadBytes)
 	e.parts = nil
 }

@@ -11,4 +11,4 @@ func (s *Server) Counting() int {
 }
 
 // Held is how much is held of large commands and answers.
-func (s *Server) Held() int64 { return s.budget.held.Load() }
+func (s *Server) Held() int64 { return s.budget.Used() }

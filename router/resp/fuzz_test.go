@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 // parts reads from a stream in parts of some length.
@@ -26,7 +28,7 @@ func (p *parts) Read(b []byte) (int, error) {
 
 // readAll returns all commands of a stream, and how it ended.
 func readAll(t *testing.T, stream []byte, n int) ([]request, error) {
-	b := &budget{max: 1 << 20}
+	b := &budget.Budget{Max: 1 << 20}
 	r := newReader(&parts{stream, n}, b)
 	r.limit = 200 // so that a short input can exceed it
 
@@ -42,17 +44,17 @@ func readAll(t *testing.T, stream []byte, n int) ([]request, error) {
 				break
 			}
 			all = append(all, q)
-			b.shrink(q.bytes)
+			b.Release(budget.Cost(q.bytes))
 		}
-		if held := b.held.Load(); held > b.max {
-			t.Fatalf("it holds %d bytes of %d", held, b.max)
+		if held := b.Used(); held > b.Max {
+			t.Fatalf("it holds %d bytes of %d", held, b.Max)
 		}
 		if len(r.buf) > 4*maxLineBytes {
 			t.Fatalf("a buffer of %d bytes", len(r.buf))
 		}
 		if err := r.fill(); err != nil {
 			r.abandon()
-			if held := b.held.Load(); held != 0 {
+			if held := b.Used(); held != 0 {
 				t.Fatalf("it still holds %d bytes", held)
 			}
 			return all, err

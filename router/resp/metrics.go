@@ -19,7 +19,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("errors", "Commands that were answered with an error.", s.stats.failed.Load),
 		counter("unknown_cursors", "Calls of SCAN with a cursor that this router does not know.", s.stats.cursorsLost.Load),
 		gauge("clients", "Redis clients that are connected.", func() int64 { return int64(s.Clients()) }),
-		gauge("held_bytes", "Bytes of large commands and answers that Redis clients hold here.", s.budget.held.Load),
+		gauge("held_bytes", "Bytes of large commands and answers that Redis clients hold here.", s.budget.Used),
 		gauge("cursors", "Cursors of SCAN that are remembered.", func() int64 { return int64(s.cursors.count()) }),
 	)
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"math"
 	"strconv"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 const (
@@ -34,7 +36,7 @@ func (b breach) Error() string { return "ERR Protocol error: " + string(b) }
 // header that promises a gigabyte costs nothing.
 type reader struct {
 	from   io.Reader
-	budget *budget
+	budget *budget.Budget
 	limit  int // bytes of one command
 
 	buf        []byte
@@ -66,7 +68,7 @@ type request struct {
 	bytes   int // what it holds
 }
 
-func newReader(from io.Reader, b *budget) *reader {
+func newReader(from io.Reader, b *budget.Budget) *reader {
 	return &reader{from: from, budget: b, limit: maxCommandBytes, buf: make([]byte, minReadBytes), bulk: -1}
 }
 
@@ -225,7 +227,7 @@ func (r *reader) admit(n int) {
 		return
 	case r.size+n > r.limit:
 		r.giveUp(errCommandTooLarge)
-	case !r.budget.grow(r.size, r.size+n):
+	case !r.budget.TryGrow(r.size, r.size+n):
 		r.giveUp(errTooMuchHeld)
 	default:
 		r.size += n
@@ -242,7 +244,7 @@ func (r *reader) giveUp(why string) {
 
 // abandon gives back what an incomplete command holds.
 func (r *reader) abandon() {
-	r.budget.shrink(r.size)
+	r.budget.Release(budget.Cost(r.size))
 	r.size = 0
 }
 

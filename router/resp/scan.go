@@ -7,6 +7,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -160,13 +161,13 @@ func runKeys(c *conn, w *writer, args [][]byte) {
 	r.KeysOnly = true
 	var keys [][]byte
 	size, tooMuch := 0, false
-	defer func() { c.server.budget.shrink(size) }()
+	defer func() { c.server.budget.Release(budget.Cost(size)) }()
 	err := c.scan(r, func(record *kvpb.Record) bool {
 		if !pattern.all() && !pattern.matches(record.Key) {
 			return true
 		}
 		more := len(record.Key) + argOverhead
-		if size+more > maxKeysBytes || !c.server.budget.grow(size, size+more) {
+		if size+more > maxKeysBytes || !c.server.budget.TryGrow(size, size+more) {
 			tooMuch = true
 			return false
 		}

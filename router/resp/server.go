@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 // Config says what to serve, and its bounds.
@@ -80,7 +82,7 @@ func (c Config) validate() error {
 type Server struct {
 	config  Config
 	table   table
-	budget  budget
+	budget  budget.Budget
 	cursors *cursors
 	tally   tally
 	stats   stats
@@ -114,7 +116,7 @@ func New(c Config) (*Server, error) {
 		config: c, table: newTable(), cursors: newCursors(c.MaxCursors), born: time.Now(),
 		porch: make(chan struct{}, maxPorch), conns: map[int64]*conn{},
 	}
-	s.budget.max = c.MaxHeldBytes
+	s.budget.Max = c.MaxHeldBytes
 	return s, nil
 }
 

@@ -6,12 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
-
-// freeBytes of each body and each value are not counted: the number of connections
-// bounds them, and small requests go on while large ones have to wait.
-const freeBytes = 32 << 10
 
 // partBytes is how much of a body is waited for at once: a client that does not
 // send so much within the patience of the door is left.
@@ -34,11 +31,9 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),
 	}
 	// Refuse what has no chance before its client sends it in vain.
-	chance, d := h.hold(r.ContentLength)
-	if d != nil {
-		return nil, nil, d
+	if int64(budget.Cost(int(r.ContentLength))) > h.budget.Max-h.budget.Used() {
+		return nil, nil, h.full()
 	}
-	chance()
 	if d := b.readAll(what, limit); d != nil {
 		b.release()
 		return nil, nil, d
@@ -85,7 +80,7 @@ func (b *arriving) grow() *kvpb.ErrorDetail {
 	if b.announced >= 0 {
 		next = min(next, int(b.announced)+1) // and the end, which is a read too
 	}
-	if next = max(next, cap(b.buf)+1); !b.handler.room.TryAcquire(counted(next) - counted(cap(b.buf))) {
+	if next = max(next, cap(b.buf)+1); !b.handler.budget.TryGrow(cap(b.buf), next) {
 		return b.handler.full()
 	}
 	grown := make([]byte, len(b.buf), next)
@@ -113,7 +108,7 @@ func (b *arriving) part() error {
 	return nil
 }
 
-func (b *arriving) release() { b.handler.room.Release(counted(cap(b.buf))) }
+func (b *arriving) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
 
 // maxLingerBytes bounds what is discarded of a body: several times the largest
 // that is accepted.
@@ -154,11 +149,11 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 
 // hold takes room for bytes that are here, or will be.
 func (h *handler) hold(bytes int64) (release func(), d *kvpb.ErrorDetail) {
-	n := counted(bytes)
-	if !h.room.TryAcquire(n) {
+	n := budget.Cost(int(bytes))
+	if !h.budget.TryAcquire(n) {
 		return nil, h.full()
 	}
-	return func() { h.room.Release(n) }, nil
+	return func() { h.budget.Release(n) }, nil
 }
 
 func (h *handler) full() *kvpb.ErrorDetail {
@@ -166,8 +161,6 @@ func (h *handler) full() *kvpb.ErrorDetail {
 	d.RetryAfterMs = 100
 	return d
 }
-
-func counted[N int | int64](bytes N) int64 { return int64(max(0, bytes-freeBytes)) }
 
 func tooLarge(format string, args ...any) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, format, args...)

@@ -89,7 +89,7 @@ func TestABodyMustGoOn(t *testing.T) {
 		t.Errorf("%q, %v", answer[:n], err)
 	}
 	trickle.Close()
-	if room := h.server.http.Handler.(*handler).room; !room.TryAcquire(256 << 20) {
+	if room := h.server.http.Handler.(*handler).budget; !room.TryAcquire(256 << 20) {
 		t.Error("what was given up still takes room")
 	}
 }
@@ -134,7 +134,7 @@ func TestValuesThatNobodyTakesAreBounded(t *testing.T) {
 	for range 8 {
 		dial(t, h, "GET /v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n")
 	}
-	room := h.server.http.Handler.(*handler).room
+	room := h.server.http.Handler.(*handler).budget
 	waittest.Until(t, "there is no room left", func() bool {
 		if room.TryAcquire(large) {
 			room.Release(large)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -109,7 +110,7 @@ func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
 // noBody refuses a delete with a body, which may hold a condition that would be
 // ignored. JSON clients send {} or null for no body.
 func (h *handler) noBody(w http.ResponseWriter, r *http.Request) *kvpb.ErrorDetail {
-	if body, release, d := h.body(w, r, freeBytes, "body"); d == nil {
+	if body, release, d := h.body(w, r, budget.FreeBytes, "body"); d == nil {
 		defer release()
 		if oneOf(string(bytes.TrimSpace(body)), "", "{}", "null") {
 			return nil

@@ -6,8 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -15,7 +14,7 @@ import (
 // values.
 type handler struct {
 	config Config
-	room   *semaphore.Weighted
+	budget *budget.Budget
 	meter  *meter
 	mux    *http.ServeMux
 	origin *http.CrossOriginProtection
@@ -34,7 +33,7 @@ func newHandler(c Config) (*handler, error) {
 	}
 	h := &handler{
 		config: c, mux: http.NewServeMux(), meter: newMeter(c.Metrics),
-		room:   semaphore.NewWeighted(c.MaxBodyBytes),
+		budget: &budget.Budget{Max: c.MaxBodyBytes},
 		origin: http.NewCrossOriginProtection(),
 	}
 	for _, r := range append(h.routes(), h.originalRoutes()...) {

@@ -1,0 +1,58 @@
+// Package budget bounds the memory of large requests and responses that wait for
+// the network. Each listener has its own Budget, so that slow clients of one
+// protocol cannot starve another.
+//
+//	listener  acquires when              releases when
+//	gRPC      a response is ready        gRPC frees its buffer (vtcodec.Charged)
+//	store     a read's response is ready the send returns (hop)
+//	Redis     a command or value arrives its batch of replies is written
+//	Redis     it reads ahead             the parser has consumed the bytes
+//	HTTP      a body or value arrives    the handler returns
+//
+// A stream that ends also releases the responses in its queue (callstream).
+package budget
+
+import "sync/atomic"
+
+// FreeBytes of each message are not charged. Limits on connections and calls bound
+// small messages, which so keep flowing and never touch the shared counter.
+const FreeBytes = 32 << 10
+
+// Cost is what a message of size bytes is charged.
+func Cost(size int) int { return max(0, size-FreeBytes) }
+
+// Budget counts bytes against a limit. It is safe for concurrent use and never waits.
+type Budget struct {
+	Max  int64 // constant after the first use
+	used atomic.Int64
+}
+
+// TryAcquire counts n bytes if they fit; zero bytes always fit. Refused bytes are
+// not counted even briefly: other callers and the metrics would see them.
+func (b *Budget) TryAcquire(n int) bool {
+	if n == 0 {
+		return true
+	}
+	for used := b.Used(); int64(n) <= b.Max-used; used = b.Used() {
+		if b.used.CompareAndSwap(used, used+int64(n)) {
+			return true
+		}
+	}
+	return false
+}
+
+// TryGrow acquires the additional Cost of a message that grows.
+func (b *Budget) TryGrow(from, to int) bool { return b.TryAcquire(Cost(to) - Cost(from)) }
+
+// ForceAcquire counts n bytes that cannot be refused, even above the limit.
+func (b *Budget) ForceAcquire(n int) { b.used.Add(int64(n)) }
+
+// Release returns n acquired bytes. If n is zero, b may be nil.
+func (b *Budget) Release(n int) {
+	if n != 0 {
+		b.used.Add(int64(-n))
+	}
+}
+
+// Used returns the bytes that are acquired and not yet released.
+func (b *Budget) Used() int64 { return b.used.Load() }

@@ -1,0 +1,35 @@
+package kvnode
+
+import (
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// maxUnsentBytes bounds the large responses that routers have not read yet.
+	maxUnsentBytes = 256 << 20
+	// unsentRetryMS is how long a router waits before it retries.
+	unsentRetryMS = 20
+)
+
+// admit charges a response to the budget, and refuses a read that does not fit. A
+// write has taken effect, so its response always passes.
+func admit(unsent *budget.Budget, r *kvpb.Response) *kvpb.Response {
+	if unsent.TryAcquire(readBytes(r)) {
+		return r
+	}
+	busy := kvpb.Detail(kvpb.Reason_REASON_BUSY, "routers have not taken %d MiB of answers, this store's maximum", unsent.Max>>20)
+	busy.RetryAfterMs = unsentRetryMS
+	return &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: busy}}
+}
+
+// readBytes is what the answer to a read counts.
+func readBytes(r *kvpb.Response) int {
+	switch a := r.Answer.(type) {
+	case *kvpb.Response_Get:
+		return budget.Cost(len(a.Get.GetValue()))
+	case *kvpb.Response_ScanPage:
+		return budget.Cost(a.ScanPage.SizeVT())
+	}
+	return 0
+}
