@@ -37,11 +37,11 @@ const askEvery = 4
 
 // adopt begins the generation of a formation with what a sealed replica has, or
 // sees to it that it gets what it needs.
-func (s *Store) adopt(d *dormant, promised *metapb.Shard) {
-	f, id := promised.Formation, d.shard()
+func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
+	f, d := promised.Formation, l.sealed
 	if d.state.Applied != basis(f) || d.row.Space == 0 && f.BaseIndex > 0 {
-		if known := s.wanting[id]; known == nil || known.promised.Generation < promised.Generation {
-			s.wanting[id] = &want{dormant: d, promised: proto.CloneOf(promised)}
+		if l.want == nil || l.want.promised.Generation < promised.Generation {
+			s.setWant(l, &want{dormant: d, promised: proto.CloneOf(promised)})
 		}
 		return
 	}
@@ -79,10 +79,13 @@ func (s *Store) beginning(d *dormant, promised *metapb.Shard, conf shard.Configu
 func (w *worker) askForStates() {
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()
-	wants := make([]*want, 0, len(w.store.wanting))
-	for id, each := range w.store.wanting {
-		if w.store.workerOf(id) == w {
-			wants = append(wants, each)
+	if w.store.wantCount == 0 {
+		return
+	}
+	var wants []*want
+	for id, l := range w.store.replicas {
+		if l.want != nil && w.store.workerOf(id) == w {
+			wants = append(wants, l.want)
 		}
 	}
 	slices.SortFunc(wants, func(a, b *want) int { return cmp.Compare(a.dormant.shard(), b.dormant.shard()) })
@@ -141,9 +144,9 @@ func (w *worker) offerState(h *hosted, m *transport.Envelope) {
 }
 
 // wants returns whose state a header announces, or why it is not welcome.
-func (s *Store) wants(h *snapshot.Header) (*want, error) {
-	x := s.wanting[h.Shard]
-	if x == nil || x.promised.Generation != h.Generation || x.dormant.row.Peer != uint64(h.To) || s.busy(h.Shard) {
+func (s *Store) wants(l *lifecycle, h *snapshot.Header) (*want, error) {
+	x := l.want
+	if x == nil || x.promised.Generation != h.Generation || x.dormant.row.Peer != uint64(h.To) || l.busy() {
 		return nil, fmt.Errorf("store %v does not wait for a state of shard %v in generation %d", s.config.Store, h.Shard, h.Generation)
 	}
 	if at := h.Message.Snapshot.Metadata.Index; at < x.promised.Formation.BaseIndex {
@@ -161,12 +164,12 @@ func (r *reception) begin() error {
 	if err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.wanting[r.header.Shard] != x || s.busy(r.header.Shard) || s.stopping {
+		if l := s.lifecycleOf(r.header.Shard); l.want != x || l.busy() || s.stopping {
 			err = fmt.Errorf("store %v no longer waits for a state of shard %v", s.config.Store, r.header.Shard)
 		}
 	}
 	if err != nil {
-		s.workerOf(r.header.Shard).applier.jobs.post(job{useless: r})
+		s.workerOf(r.header.Shard).applier.jobs.post(job{task: dropSnapshot{r}})
 		return err
 	}
 	s.beginForming(f)

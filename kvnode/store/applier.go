@@ -3,8 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -29,26 +27,19 @@ type applier struct {
 	spare []job
 }
 
-// job is a run to apply, a replica to found or to seal, a state to install, or
-// one to drop.
+// job is a run of committed entries to apply, or a task.
 type job struct {
-	hosted  *hosted
-	run     shard.Apply
-	found   *founding
-	install *shard.Staged
-	useless *reception
-	drop    bool // the replica itself
-	bury    *dormant
-	seal    *sealing
-	due     uint64 // look for what has expired by then
+	hosted *hosted // required unless a task is posted directly to the applier
+	run    shard.Apply
+	task   task
 }
 
-// alone reports whether the job goes between batches: it makes, switches or
-// drops a space, or reads what a machine has applied.
-func (j job) alone() bool {
-	return j.found != nil || j.install != nil || j.useless != nil || j.seal != nil || j.drop ||
-		j.bury != nil || j.due != 0
-}
+// task is work that the applier does between two batches: it creates, switches
+// or drops a space, or reads applied state. It returns false after a fault.
+type task interface{ execute(a *applier) bool }
+
+// alone reports whether the job runs between batches.
+func (j job) alone() bool { return j.task != nil }
 
 // maxQueuedBatches bounds what waits for the applier. That is enough to keep it
 // busy; all else waits with the worker, who can tell what is urgent.
@@ -92,7 +83,7 @@ func (a *applier) turn() {
 			return
 		}
 		if n == 0 {
-			if n = 1; !a.doAlone(jobs[0]) {
+			if n = 1; !jobs[0].task.execute(a) {
 				abandon(jobs[1:])
 				return
 			}
@@ -121,28 +112,10 @@ func (a *applier) lengthOfBatch(jobs []job) int {
 func abandon(jobs []job) {
 	for i := range jobs {
 		jobs[i].run.Abandon()
-		if jobs[i].seal != nil {
-			jobs[i].hosted.letGo()
+		if t, ok := jobs[i].task.(interface{ abandon() }); ok {
+			t.abandon()
 		}
 	}
-}
-
-func (a *applier) doAlone(j job) bool {
-	switch {
-	case j.install != nil:
-		return a.install(j)
-	case j.useless != nil:
-		return a.discard(j.useless)
-	case j.drop:
-		return a.drop(j.hosted)
-	case j.due != 0:
-		return a.findDue(j)
-	case j.bury != nil:
-		return a.bury(j.bury)
-	case j.seal != nil:
-		return a.seal(j)
-	}
-	return a.found(j.found)
 }
 
 // apply commits runs in one batch and answers their proposals. A failure is a
@@ -237,65 +210,6 @@ func settle(run *shard.Apply) {
 			p.Done(p)
 		}
 	}
-}
-
-// found makes the space of a new replica and enters it in the catalogue.
-func (a *applier) found(f *founding) bool {
-	err := a.foundSpace(f)
-	if errors.Is(err, engine.ErrSpaceLimit) {
-		a.store.log.Error("no room for another replica on this store", "shard", f.row.Id, "cause", err)
-		a.worker.inbox.post(&founded{founding: f, failed: err})
-		return true
-	}
-	if err != nil {
-		a.store.fault("found a replica", err)
-		return false
-	}
-	a.worker.inbox.post(&founded{founding: f})
-	return true
-}
-
-func (a *applier) foundSpace(f *founding) error {
-	e, space := a.store.config.Engine, f.space
-	if space == 0 {
-		var err error
-		if space, err = e.CreateSpace(); err != nil {
-			return fmt.Errorf("create the space of shard %d: %w", f.row.Id, err)
-		}
-	}
-	if err := a.nameFounded(f, space); err != nil {
-		return err
-	}
-	var err error
-	if f.view, err = e.View(space); err != nil {
-		return err
-	}
-	if f.machineView, err = e.View(space); err != nil {
-		f.view.Release()
-		return err
-	}
-	if f.former != 0 {
-		return e.DropSpace(f.former)
-	}
-	return nil
-}
-
-// nameFounded lets the generation begin in the space, and enters both in the
-// catalogue, in one synced batch.
-func (a *applier) nameFounded(f *founding, space engine.Space) error {
-	b := a.store.config.Engine.NewBatch()
-	defer b.Release()
-	if f.anew {
-		if err := shard.Found(b, space, f.state, f.conf); err != nil {
-			return err
-		}
-	}
-	if f.damage == nil {
-		dropDamage(b, f.identity().Shard)
-	}
-	f.catalogue.Space = uint32(space)
-	putReplica(b, f.catalogue)
-	return a.store.config.Engine.Commit(b, true)
 }
 
 // close answers what was committed and not applied: it will take effect, but

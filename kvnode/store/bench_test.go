@@ -48,7 +48,7 @@ func benchmarkCalls(b *testing.B, c *cluster, callers int, in *session.Session, 
 		c.ask(shard, putCall("k", "v"))
 		c.eventually("a leader", func() bool {
 			for _, s := range c.stores {
-				if s.hosted[1].status.Load() != nil && s.leads(shard) {
+				if s.replicas[1].running.status.Load() != nil && s.leads(shard) {
 					leaders[shard] = s
 				}
 			}

@@ -85,7 +85,7 @@ func TestAStopWhileAReplicaIsFoundedCostsNoName(t *testing.T) {
 			before := c.names(1)
 			e := c.end(1, func(s *Store) error {
 				s.halt()
-				s.create(5, &metapb.Shard{Id: 5, Version: 1, Generation: 1})
+				s.create(s.lifecycleOf(5), &metapb.Shard{Id: 5, Version: 1, Generation: 1})
 				stage.proceed(s)
 				err := s.keepTails()
 				s.release()
@@ -227,7 +227,7 @@ func TestSyncAlwaysKeepsWhatWasAnswered(t *testing.T) {
 	leader := c.leader()
 	e := c.stop(leader).MachineCrash(0)
 	c.start(leader, e)
-	if at := c.stores[leader].hosted[1].machine.State().Sequence; at < 20 {
+	if at := c.stores[leader].replicas[1].running.machine.State().Sequence; at < 20 {
 		t.Fatalf("safety violation: the store that answered 20 writes has %d of them after it lost its power", at)
 	}
 }
@@ -277,7 +277,7 @@ func TestADepartingStoreGivesItsLeadershipsAwayAndFailsNoWrite(t *testing.T) {
 			default:
 			}
 			r := putCall(fmt.Sprint("busy", i), "v")
-			r.Target = &kvpb.Target{Shard: 1, Epoch: s.hosted[1].epoch()}
+			r.Target = &kvpb.Target{Shard: 1, Epoch: s.replicas[1].running.epoch()}
 			answer := make(chan *kvpb.Response, 1)
 			s.Submit(&Request{Call: r, Answer: func(_ *Request, a *kvpb.Response) { answer <- a }})
 			a := <-answer
@@ -338,7 +338,7 @@ func TestAShardTakesNoMoreThanItsShareOfRequests(t *testing.T) {
 	answers := make(chan *kvpb.Response, 64)
 	for i := range 64 {
 		r := putCall(fmt.Sprint("key", i), strings.Repeat("v", 1024))
-		r.Target = &kvpb.Target{Shard: 1, Epoch: s.hosted[1].epoch()}
+		r.Target = &kvpb.Target{Shard: 1, Epoch: s.replicas[1].running.epoch()}
 		s.Submit(&Request{Call: r, Answer: func(_ *Request, a *kvpb.Response) { answers <- a }})
 	}
 	busy := 0
@@ -347,8 +347,8 @@ func TestAShardTakesNoMoreThanItsShareOfRequests(t *testing.T) {
 			busy++
 		}
 	}
-	if busy == 0 || s.inFlight.Load() != 0 || s.hosted[1].inFlight.Load() != 0 {
-		t.Errorf("%d of 64 requests were told to wait; %d bytes of the shard are accounted for", busy, s.hosted[1].inFlight.Load())
+	if busy == 0 || s.inFlight.Load() != 0 || s.replicas[1].running.inFlight.Load() != 0 {
+		t.Errorf("%d of 64 requests were told to wait; %d bytes of the shard are accounted for", busy, s.replicas[1].running.inFlight.Load())
 	}
 }
 

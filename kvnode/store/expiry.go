@@ -134,12 +134,17 @@ func (w *worker) reap(h *hosted) {
 		return
 	}
 	h.reaping = true
-	w.feed(job{hosted: h, due: h.replica.Now()})
+	w.feed(job{hosted: h, task: findDue{h, h.replica.Now()}})
 }
 
 // findDue looks in the index of expiries.
-func (a *applier) findDue(j job) bool {
-	c, err := j.hosted.machine.Due(j.due)
+type findDue struct {
+	hosted *hosted
+	now    uint64
+}
+
+func (j findDue) execute(a *applier) bool {
+	c, err := j.hosted.machine.Due(j.now)
 	if err != nil {
 		a.store.fault("read the index of expiries", err)
 		return false

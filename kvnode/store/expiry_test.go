@@ -42,7 +42,7 @@ func TestRecordsExpire(t *testing.T) {
 		t.Errorf("a scan shows %v", records)
 	}
 	for id := ident.StoreID(1); id <= 3; id++ {
-		c.eventually("the record is removed", func() bool { return c.stores[id].hosted[1].nextDue.Load() == 1<<64-1 })
+		c.eventually("the record is removed", func() bool { return c.stores[id].replicas[1].running.nextDue.Load() == 1<<64-1 })
 	}
 }
 

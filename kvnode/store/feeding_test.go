@@ -60,7 +60,7 @@ func TestWhatSomebodyWaitsForTakesItsForerunnersAlong(t *testing.T) {
 	if len(jobs) != 2 || jobs[0].hosted != h || len(jobs[0].run.Bound) > 0 || jobs[1].hosted != h {
 		t.Fatalf("%d runs came, in this order: %+v", len(jobs), jobs)
 	}
-	w.feed(job{hosted: other, install: &shard.Staged{}})
+	w.feed(job{hosted: other, task: installSnapshot{}})
 	if by := dished(w); !slices.Equal(by, []*hosted{other, other}) {
 		t.Errorf("a state to switch to brought %d jobs", len(by))
 	}

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -20,6 +21,8 @@ type hosted struct {
 	row     *metapb.Shard  // as promised by the placement driver when it was formed
 	view    engine.View    // set by the worker under the store's mutex
 	machine *shard.Machine // owned by the applier
+	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
+	sending map[ident.PeerID]*snapshot.Job
 
 	// Owned by the worker.
 	replica   *shard.Replica

@@ -247,8 +247,11 @@ func (s *Store) syncTurn() {
 func (s *Store) markApplied(marks []map[*hosted]uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id, h := range s.hosted {
-		i := s.workerOf(id).index
+	for id, l := range s.replicas {
+		h, i := l.running, s.workerOf(id).index
+		if h == nil {
+			continue
+		}
 		if marks[i] == nil {
 			marks[i] = map[*hosted]uint64{}
 		}

@@ -33,16 +33,15 @@ import (
 // create founds a replica without data, in no configuration. Its name is in the
 // catalogue before anybody hears of it. What the store has of an earlier
 // generation goes first: the shard went on without it.
-func (s *Store) create(id ident.ShardID, promised *metapb.Shard) {
-	h, d := s.hosted[id], s.sealed[id]
-	switch {
+func (s *Store) create(l *lifecycle, promised *metapb.Shard) {
+	switch id, h, d := l.shard, l.running, l.sealed; {
 	case h != nil && h.row.Generation < promised.Generation:
 		s.workerOf(id).inbox.post(discard{id, h.replica.Identity().Peer})
 	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
-		s.bury(d)
-	case s.reserved[id] != nil && !s.forming[id]:
-		s.unreserve(id)
-	case !s.known(id) && !s.forming[id]:
+		s.bury(l)
+	case l.phase == phaseReserved:
+		s.unreserve(l)
+	case l.phase == phaseAbsent:
 		s.foundWaiting(promised)
 	}
 }
@@ -114,52 +113,37 @@ func change(o *pdpb.Change) (shard.Change, error) {
 
 // discard begins to drop a replica, if it goes by the name that the order gives
 // and the order says that this store has left the shard.
-func (s *Store) discard(o *pdpb.Order, peer ident.PeerID) {
-	id := ident.ShardID(o.Shard.Id)
+func (s *Store) discard(l *lifecycle, o *pdpb.Order, peer ident.PeerID) {
+	id := l.shard
 	if slices.Contains(o.Shard.Stores, uint64(s.config.Store)) {
 		s.log.Error("an order to discard a replica says that this store may have one; it is not obeyed", "shard", id, "replica", peer)
 		return
 	}
-	if row := s.reserved[id]; row != nil && ident.PeerID(row.Peer) == peer && !s.forming[id] {
-		s.unreserve(id)
-		return
+	switch {
+	case l.phase == phaseReserved && ident.PeerID(l.reserved.Peer) == peer:
+		s.unreserve(l)
+	case l.phase == phaseSealed && ident.PeerID(l.sealed.row.Peer) == peer:
+		s.bury(l)
+	default:
+		s.workerOf(id).inbox.post(discard{id, peer})
 	}
-	if d := s.sealed[id]; d != nil && ident.PeerID(d.row.Peer) == peer {
-		s.bury(d)
-		return
-	}
-	s.workerOf(id).inbox.post(discard{id, peer})
 }
 
 // bury begins to drop a sealed replica, whose shard went on without this store.
-func (s *Store) bury(d *dormant) {
-	id := d.shard()
-	if s.busy(id) {
-		return
-	}
-	s.sealing[id] = true // until it is gone, no order takes its row
-	delete(s.wanting, id)
-	s.workerOf(id).applier.jobs.post(job{bury: d})
+func (s *Store) bury(l *lifecycle) {
+	s.become(l, phaseDropping)
+	s.setWant(l, nil)
+	s.workerOf(l.shard).applier.jobs.post(job{task: dropSealed{l.sealed}})
 }
 
 // unreserve strikes a name that never acted.
-func (s *Store) unreserve(id ident.ShardID) {
-	delete(s.reserved, id)
-	s.naming[id] = true // until it is struck, no other takes its row
+func (s *Store) unreserve(l *lifecycle) {
+	s.become(l, phaseDropping)
+	l.reserved = nil
 	s.recorder.records.post(record{
-		sync: true, worker: s.workerOf(id), done: nameStruck{id},
-		write: func(_ *recorder, b engine.Batch) { dropReplica(b, id) },
+		sync: true, worker: s.workerOf(l.shard), done: phaseReached{shard: l.shard, phase: phaseAbsent},
+		write: func(_ *recorder, b engine.Batch) { dropReplica(b, l.shard) },
 	})
-}
-
-// nameStruck says that a reserved name is in the catalogue no more.
-type nameStruck struct{ id ident.ShardID }
-
-func (e nameStruck) happen(w *worker) {
-	w.store.mu.Lock()
-	delete(w.store.naming, e.id)
-	w.store.mu.Unlock()
-	w.store.changed()
 }
 
 type discard struct {
@@ -176,25 +160,28 @@ func (e discard) happen(w *worker) {
 		return
 	}
 	w.store.log.Info("a replica is discarded, as ordered", "shard", e.id, "replica", e.peer, "applied", h.appliedIndex.Load())
+	w.store.update(e.id, func(l *lifecycle) { w.store.become(l, phaseDropping) })
 	h.replica.Retire(w.store.noReplica(e.id))
 	w.touch(h) // to give back a state that it was offered
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)
 	abandon(w.starve(h))
-	w.applier.jobs.post(job{hosted: h, drop: true})
+	w.applier.jobs.post(job{task: dropRunning{h}})
 }
 
 func without(list []*hosted, h *hosted) []*hosted {
 	return slices.DeleteFunc(list, func(each *hosted) bool { return each == h })
 }
 
-// drop removes a replica that nobody has any more.
-func (a *applier) drop(h *hosted) bool {
-	if err := a.dropSpace(h); err != nil {
+// dropRunning removes a replica that nobody has any more.
+type dropRunning struct{ hosted *hosted }
+
+func (t dropRunning) execute(a *applier) bool {
+	if err := a.dropSpace(t.hosted); err != nil {
 		a.store.fault("drop a discarded replica", err)
 		return false
 	}
-	a.worker.inbox.post(dropped{h})
+	a.worker.inbox.post(dropped(t))
 	return true
 }
 
@@ -217,8 +204,10 @@ func (a *applier) strike(id ident.ShardID) error {
 	return a.store.config.Engine.Commit(b, true)
 }
 
-// bury removes a sealed replica. A store without data of it never made a space.
-func (a *applier) bury(d *dormant) bool {
+// dropSealed removes a sealed replica. A store without data of it never made a space.
+type dropSealed struct{ *dormant }
+
+func (d dropSealed) execute(a *applier) bool {
 	err := a.strike(d.shard())
 	if space := engine.Space(d.row.Space); err == nil && space != 0 {
 		err = a.store.config.Engine.DropSpace(space)
@@ -227,21 +216,9 @@ func (a *applier) bury(d *dormant) bool {
 		a.store.fault("drop a sealed replica", err)
 		return false
 	}
-	a.worker.inbox.post(buried{d})
+	a.store.log.Info("a sealed replica is discarded, as ordered", "shard", d.shard(), "applied", d.state.Applied.Index)
+	a.worker.inbox.post(phaseReached{shard: d.shard(), phase: phaseAbsent})
 	return true
-}
-
-// buried says that the catalogue names a sealed replica no more.
-type buried struct{ dormant *dormant }
-
-func (e buried) happen(w *worker) {
-	id := e.dormant.shard()
-	w.store.mu.Lock()
-	delete(w.store.sealed, id)
-	delete(w.store.sealing, id)
-	w.store.mu.Unlock()
-	w.store.log.Info("a sealed replica is discarded, as ordered", "shard", id, "applied", e.dormant.state.Applied.Index)
-	w.store.changed()
 }
 
 // dropped says that the catalogue names the replica no more.
@@ -249,12 +226,9 @@ type dropped struct{ hosted *hosted }
 
 func (e dropped) happen(w *worker) {
 	id := e.hosted.replica.Identity()
-	w.store.mu.Lock()
-	delete(w.store.hosted, id.Shard)
-	w.store.mu.Unlock()
+	phaseReached{shard: id.Shard, phase: phaseAbsent}.happen(w)
 	e.hosted.view.Release()
 	w.logs.gone = append(w.logs.gone, forget(id))
-	w.store.changed()
 }
 
 // abandon lets go of what the event brought, when the store stops.

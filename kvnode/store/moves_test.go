@@ -417,7 +417,7 @@ func TestASilentStoreIsGivenNoLeadership(t *testing.T) {
 // change stand writes, and the replica is discarded before it hears of them.
 func TestEveryRequestIsAnsweredWhenAReplicaIsDiscarded(t *testing.T) {
 	a := newAlone(t, 1, 64<<20, 8<<20)
-	h := a.hosted[1]
+	h := a.replicas[1].running
 	id, state, conf := h.replica.Identity(), h.machine.State(), h.machine.Configuration()
 	conf.Departed = append(conf.Departed, id.Peer)
 	h.machine.Close()

@@ -2,6 +2,8 @@ package store
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -44,89 +46,68 @@ func (s *Store) Heeds(term uint64) bool {
 }
 
 // Order carries out what the placement driver orders. Orders that are done, or
-// that are older than what the store knows, have no effect.
+// that are older than what the store knows, have no effect. Nor have those for a
+// busy replica (S2): the placement driver repeats them.
 func (s *Store) Order(o *pdpb.Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopping {
+	id := ident.ShardID(o.GetShard().GetId())
+	l := s.lifecycleOf(id)
+	if s.stopping || l.busy() {
 		return
 	}
-	id := ident.ShardID(o.GetShard().GetId())
 	switch step := o.Step.(type) {
 	case *pdpb.Order_Reserve:
-		s.reserve(id, o.Shard)
+		s.reserve(l, o.Shard)
 	case *pdpb.Order_Form:
-		s.form(id, o.Shard)
+		s.form(l, o.Shard)
 	case *pdpb.Order_Create:
-		s.create(id, o.Shard)
+		s.create(l, o.Shard)
 	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit:
 		s.workerOf(id).inbox.post(ordered{o})
 	case *pdpb.Order_Discard:
-		s.discard(o, ident.PeerID(step.Discard.Peer))
+		s.discard(l, o, ident.PeerID(step.Discard.Peer))
 	case *pdpb.Order_Seal:
-		s.seal(id, o.Shard, step.Seal.GetGeneration(), step.Seal.GetAttempt())
+		s.seal(l, o.Shard, step.Seal.GetGeneration(), step.Seal.GetAttempt())
 	case *pdpb.Order_Unseal:
-		s.unseal(id, step.Unseal.GetAttempt())
+		s.unseal(l, step.Unseal.GetAttempt())
 	default:
 		s.log.Warn("the placement driver orders what this store does not know; upgrade it", "shard", id)
 	}
 }
 
 // reserve mints a name for a replica of the shard.
-func (s *Store) reserve(id ident.ShardID, promised *metapb.Shard) {
-	if s.known(id) {
+func (s *Store) reserve(l *lifecycle, promised *metapb.Shard) {
+	if l.phase != phaseAbsent {
 		return
 	}
-	row := &localpb.Replica{
+	s.recordReserved(l, &localpb.Replica{
 		Shard: proto.CloneOf(promised),
 		Peer:  uint64(s.mint()),
 		State: localpb.ReplicaState_REPLICA_STATE_RESERVED,
-	}
-	s.naming[id] = true
-	s.recorder.records.post(record{
-		sync: true, worker: s.workerOf(id), done: nameReserved{row},
-		write: func(_ *recorder, b engine.Batch) { putReplica(b, row) },
 	})
 }
 
-func (s *Store) known(id ident.ShardID) bool {
-	_, hosted := s.hosted[id]
-	_, reserved := s.reserved[id]
-	_, sealed := s.sealed[id]
-	return hosted || reserved || sealed || s.naming[id] || s.sealing[id]
-}
-
-// busy reports whether something is about to happen to the replica of a shard.
-// Orders wait for that: they are repeated.
-func (s *Store) busy(id ident.ShardID) bool { return s.naming[id] || s.forming[id] || s.sealing[id] }
-
-// nameReserved says that a name is in the catalogue and may be told.
-type nameReserved struct{ row *localpb.Replica }
-
-func (e nameReserved) happen(w *worker) {
-	id := ident.ShardID(e.row.Shard.Id)
-	w.store.mu.Lock()
-	delete(w.store.naming, id)
-	w.store.reserved[id] = e.row
-	w.store.mu.Unlock()
-	w.store.changed()
+// recordReserved writes the catalogue row of a replica that has only an ID.
+func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
+	s.become(l, phaseReserving)
+	s.recorder.records.post(record{
+		sync: true, worker: s.workerOf(l.shard), done: phaseReached{l.shard, phaseReserved, reported{reserved: row}},
+		write: func(_ *recorder, b engine.Batch) { putReplica(b, row) },
+	})
 }
 
 // form begins a generation: the first one of a reserved replica with nothing, a
 // later one of a sealed replica where the formation says (R20). What still acts
 // in an earlier generation was not there when it ended, and is sealed first.
-func (s *Store) form(id ident.ShardID, promised *metapb.Shard) {
-	if s.busy(id) {
-		return
-	}
-	h, d, row := s.hosted[id], s.sealed[id], s.reserved[id]
-	switch {
+func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
+	switch h, d, row := l.running, l.sealed, l.reserved; {
 	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
-		s.adopt(d, promised)
+		s.adopt(l, promised)
 	case row != nil && promised.Generation == 1:
-		s.formFirst(id, row, promised)
+		s.formFirst(l.shard, row, promised)
 	case row != nil && promised.Generation > 1, h != nil && h.row.Generation < promised.Generation:
-		s.seal(id, promised, promised.Generation-1, promised.GetSeal().GetAttempt())
+		s.seal(l, promised, promised.Generation-1, promised.GetSeal().GetAttempt())
 	}
 }
 
@@ -161,7 +142,7 @@ func firstBase(generation uint32) raftlog.Position {
 
 func (s *Store) beginForming(f *founding) {
 	id := f.identity().Shard
-	s.forming[id] = true
+	s.become(s.lifecycleOf(id), phaseForming)
 	s.workerOf(id).inbox.post(f)
 }
 
@@ -216,18 +197,78 @@ func (f *founding) happen(w *worker) {
 	w.whenKept(imageKept{f})
 }
 
-// fail ends a founding that came to nothing. It is ordered again.
+// fail ends a founding that came to nothing. It is ordered again. No report is
+// triggered: the placement driver would repeat the order at once, in a loop.
 func (f *founding) fail(w *worker) {
-	w.store.formed(f.identity().Shard, nil)
+	w.store.update(f.identity().Shard, func(l *lifecycle) { w.store.become(l, l.previous) })
 	if f.reception != nil {
-		w.applier.jobs.post(job{useless: f.reception})
+		w.applier.jobs.post(job{task: dropSnapshot{f.reception}})
 	}
 }
 
 // imageKept says that the empty log is there and the space may be made.
 type imageKept struct{ *founding }
 
-func (e imageKept) happen(w *worker) { w.applier.jobs.post(job{found: e.founding}) }
+func (e imageKept) happen(w *worker) { w.applier.jobs.post(job{task: e.founding}) }
+
+// execute makes the space of a new replica and enters it in the catalogue.
+func (f *founding) execute(a *applier) bool {
+	err := a.foundSpace(f)
+	if errors.Is(err, engine.ErrSpaceLimit) {
+		a.store.log.Error("no room for another replica on this store", "shard", f.row.Id, "cause", err)
+		a.worker.inbox.post(&founded{founding: f, failed: err})
+		return true
+	}
+	if err != nil {
+		a.store.fault("found a replica", err)
+		return false
+	}
+	a.worker.inbox.post(&founded{founding: f})
+	return true
+}
+
+func (a *applier) foundSpace(f *founding) error {
+	e, space := a.store.config.Engine, f.space
+	if space == 0 {
+		var err error
+		if space, err = e.CreateSpace(); err != nil {
+			return fmt.Errorf("create the space of shard %d: %w", f.row.Id, err)
+		}
+	}
+	if err := a.nameFounded(f, space); err != nil {
+		return err
+	}
+	var err error
+	if f.view, err = e.View(space); err != nil {
+		return err
+	}
+	if f.machineView, err = e.View(space); err != nil {
+		f.view.Release()
+		return err
+	}
+	if f.former != 0 {
+		return e.DropSpace(f.former)
+	}
+	return nil
+}
+
+// nameFounded lets the generation begin in the space, and enters both in the
+// catalogue, in one synced batch.
+func (a *applier) nameFounded(f *founding, space engine.Space) error {
+	b := a.store.config.Engine.NewBatch()
+	defer b.Release()
+	if f.anew {
+		if err := shard.Found(b, space, f.state, f.conf); err != nil {
+			return err
+		}
+	}
+	if f.damage == nil {
+		dropDamage(b, f.identity().Shard)
+	}
+	f.catalogue.Space = uint32(space)
+	putReplica(b, f.catalogue)
+	return a.store.config.Engine.Commit(b, true)
+}
 
 // termFloor is the least term of a generation: what an earlier one said loses
 // at Raft's level too (R20).
@@ -256,7 +297,7 @@ func (e *founded) happen(w *worker) {
 	h.replica = replica
 	replica.Durable(e.state.Applied.Index) // as nameFounded has left it
 	w.enlist(h)
-	w.store.formed(id.Shard, h)
+	phaseReached{id.Shard, phaseRunning, reported{running: h}}.happen(w)
 	if e.reception != nil {
 		e.reception.leave()
 		e.reception.done(true)
@@ -292,20 +333,4 @@ func (w *worker) enlist(h *hosted) {
 		h.replica.Depart()
 	}
 	h.describe()
-}
-
-// formed ends the making of a replica; h is nil if it failed. Then there is nothing
-// to tell: the placement driver would order the same again at once, and so on.
-func (s *Store) formed(id ident.ShardID, h *hosted) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.forming, id)
-	if h == nil {
-		return
-	}
-	delete(s.reserved, id)
-	delete(s.sealed, id)
-	delete(s.wanting, id)
-	s.hosted[id] = h
-	s.changed()
 }

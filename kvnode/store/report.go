@@ -25,19 +25,20 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	if s.stopping {
 		return nil
 	}
-	reports := make([]*pdpb.ReplicaReport, 0, len(s.hosted)+len(s.reserved)+len(s.sealed))
-	for _, h := range s.hosted {
-		report := h.report()
-		s.moving.describe(h, report)
-		reports = append(reports, report)
-	}
-	for _, row := range s.reserved {
-		reports = append(reports, &pdpb.ReplicaReport{
-			Shard: row.Shard.Id, Peer: row.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED,
-		})
-	}
-	for _, d := range s.sealed {
-		reports = append(reports, d.report())
+	reports := make([]*pdpb.ReplicaReport, 0, len(s.replicas))
+	for _, l := range s.replicas {
+		switch {
+		case l.running != nil:
+			report := l.running.report()
+			l.reportSnapshots(report)
+			reports = append(reports, report)
+		case l.reserved != nil:
+			reports = append(reports, &pdpb.ReplicaReport{
+				Shard: uint64(l.shard), Peer: l.reserved.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED,
+			})
+		case l.sealed != nil:
+			reports = append(reports, l.sealed.report())
+		}
 	}
 	slices.SortFunc(reports, func(a, b *pdpb.ReplicaReport) int { return int(int64(a.Shard) - int64(b.Shard)) })
 	return reports
@@ -96,13 +97,13 @@ func (d *dormant) report() *pdpb.ReplicaReport {
 	}
 }
 
-// describe adds the states on their way from and to a replica.
-func (m *movements) describe(h *hosted, r *pdpb.ReplicaReport) {
-	for to, j := range m.sending[h] {
+// reportSnapshots adds the states on their way from and to a replica.
+func (l *lifecycle) reportSnapshots(r *pdpb.ReplicaReport) {
+	for to, j := range l.running.sending {
 		r.Sending = append(r.Sending, &pdpb.SnapshotProgress{Peer: uint64(to), Bytes: j.Sent.Load(), TotalBytes: j.Total.Load()})
 	}
 	slices.SortFunc(r.Sending, func(a, b *pdpb.SnapshotProgress) int { return cmp.Compare(a.Peer, b.Peer) })
-	if in := m.receiving[h.shard]; in != nil && in.hosted == h {
+	if in := l.incoming; in != nil && in.hosted == l.running {
 		r.Receiving = &pdpb.SnapshotProgress{
 			Peer: uint64(in.header.From), Bytes: in.bytes.Load(), TotalBytes: in.header.Bytes,
 		}
@@ -142,8 +143,10 @@ func (s *Store) LogBytes() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	total := uint64(0)
-	for _, h := range s.hosted {
-		total += uint64(h.status.Load().LogBytes)
+	for _, l := range s.replicas {
+		if l.running != nil {
+			total += uint64(l.running.status.Load().LogBytes)
+		}
 	}
 	return total
 }

@@ -81,7 +81,7 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k ke
 	id := ident.ShardID(row.Shard.Id)
 	switch row.State {
 	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
-		s.reserved[id] = row
+		s.replicas[id] = &lifecycle{shard: id, phase: phaseReserved, reported: reported{reserved: row}}
 		return false, nil
 	case localpb.ReplicaState_REPLICA_STATE_SEALED:
 		return s.resumeSealed(row, k)
@@ -100,7 +100,7 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k ke
 		return false, fmt.Errorf("resume the replica of shard %v: %w", id, err)
 	}
 	s.workerOf(id).enlist(h)
-	s.hosted[id] = h
+	s.replicas[id] = &lifecycle{shard: id, phase: phaseRunning, reported: reported{running: h}}
 	return uint64(h.replica.Identity().Peer) != former, nil
 }
 
@@ -116,7 +116,7 @@ func (s *Store) resumeSealed(row *localpb.Replica, k kept) (renamed bool, err er
 	if err != nil {
 		return false, fmt.Errorf("take up the sealed replica of shard %v: %w", id, err)
 	}
-	s.sealed[id] = d
+	s.replicas[id] = &lifecycle{shard: id, phase: phaseSealed, reported: reported{sealed: d}}
 	return renamed, nil
 }
 

@@ -156,7 +156,7 @@ func TestEveryRequestIsAnsweredWhenTheStoreStops(t *testing.T) {
 	s := c.stores[1]
 	for i := range n {
 		r := putCall(fmt.Sprint("key", i), "v")
-		r.Target = &kvpb.Target{Shard: uint64(i%2 + 1), Epoch: s.hosted[1].epoch()}
+		r.Target = &kvpb.Target{Shard: uint64(i%2 + 1), Epoch: s.replicas[1].running.epoch()}
 		s.Submit(&Request{Call: r, Answer: func(_ *Request, a *kvpb.Response) { answers <- a }})
 	}
 	c.restart(1)

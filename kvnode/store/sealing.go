@@ -39,18 +39,15 @@ type dormant struct {
 func (d *dormant) shard() ident.ShardID { return ident.ShardID(d.row.Shard.Id) }
 
 // seal ends a generation, and those before it, on this store.
-func (s *Store) seal(id ident.ShardID, promised *metapb.Shard, generation uint32, attempt uint64) {
-	if s.busy(id) {
-		return
-	}
+func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, attempt uint64) {
 	seal := &localpb.Seal{Generation: generation, Attempt: attempt}
-	switch d, h := s.sealed[id], s.hosted[id]; {
+	switch d, h := l.sealed, l.running; {
 	case h != nil:
 		if h.row.Generation > generation {
 			return // the order is old
 		}
-		s.sealing[id] = true
-		s.workerOf(id).inbox.post(&sealing{hosted: h, row: &localpb.Replica{
+		s.become(l, phaseSealing)
+		s.workerOf(l.shard).inbox.post(&sealing{hosted: h, row: &localpb.Replica{
 			Shard: proto.CloneOf(promised), Peer: uint64(s.mint()), State: localpb.ReplicaState_REPLICA_STATE_SEALED, Seal: seal,
 		}})
 	case d != nil:
@@ -61,22 +58,22 @@ func (s *Store) seal(id ident.ShardID, promised *metapb.Shard, generation uint32
 		next.row = proto.CloneOf(d.row)
 		seal.MaxTerm = d.row.Seal.GetMaxTerm()
 		next.row.Seal = seal
-		s.recordSeal(&next)
+		s.recordSeal(l, &next)
 	default:
 		row := &localpb.Replica{Shard: proto.CloneOf(promised)}
-		if reserved := s.reserved[id]; reserved != nil {
-			row.Peer = reserved.Peer // it has never acted
+		if l.phase == phaseReserved {
+			row.Peer = l.reserved.Peer // it has never acted
 		} else {
 			row.Peer = uint64(s.mint())
 		}
 		row.State, row.Seal = localpb.ReplicaState_REPLICA_STATE_SEALED, seal
-		s.recordSeal(&dormant{row: row})
+		s.recordSeal(l, &dormant{row: row})
 	}
 }
 
 // recordSeal writes the seal of a replica that does not act.
-func (s *Store) recordSeal(d *dormant) {
-	s.sealing[d.shard()] = true
+func (s *Store) recordSeal(l *lifecycle, d *dormant) {
+	s.become(l, phaseSealing)
 	s.recorder.records.post(record{
 		sync: true, worker: s.workerOf(d.shard()), done: wasSealed{dormant: d},
 		write: func(_ *recorder, b engine.Batch) { putReplica(b, d.row) },
@@ -95,16 +92,13 @@ type sealing struct {
 func (e *sealing) happen(w *worker) {
 	h := e.hosted
 	if w.replicas[h.shard] != h { // it is being discarded
-		w.store.mu.Lock()
-		delete(w.store.sealing, h.shard)
-		w.store.mu.Unlock()
 		return
 	}
 	w.finish(h) // the more it has applied, the better
 	e.damage = h.damage
 	e.row.Seal.MaxTerm = max(h.maxVote, h.replica.Term())
 	w.retire(h, refused(kvpb.Reason_REASON_NO_SHARD, h.shard, "shard %v is being formed anew", h.shard))
-	w.applier.jobs.post(job{hosted: h, seal: e})
+	w.applier.jobs.post(job{task: (*writeSeal)(e)})
 }
 
 // retire takes a replica out of those that the worker drives. What it would
@@ -112,9 +106,7 @@ func (e *sealing) happen(w *worker) {
 func (w *worker) retire(h *hosted, why *kvpb.ErrorDetail) {
 	delete(w.replicas, h.shard)
 	w.byShard = without(w.byShard, h)
-	w.store.mu.Lock()
-	delete(w.store.hosted, h.shard)
-	w.store.mu.Unlock()
+	w.store.update(h.shard, func(l *lifecycle) { l.running = nil })
 	w.out.Drop(h.replica)
 	w.out.Reads = slices.DeleteFunc(w.out.Reads, func(q *shard.Read) bool {
 		r := q.Owner.(*Request)
@@ -125,18 +117,20 @@ func (w *worker) retire(h *hosted, why *kvpb.ErrorDetail) {
 	})
 	for _, j := range w.starve(h) {
 		j.run.Abandon()
-		if j.install != nil {
-			w.giveUp(j.install)
+		if t, ok := j.task.(installSnapshot); ok {
+			w.giveUp(t.staged)
 		}
 	}
 	h.replica.Retire(why)
 	w.touch(h) // to give back a state that it was offered
 }
 
-// seal writes the seal, after all that the applier had in hand of the replica.
+// writeSeal writes the seal, after all that the applier had in hand of the replica.
 // The sync makes the state durable, so that what is told of it stays true.
-func (a *applier) seal(j job) bool {
-	h, e := j.hosted, j.seal
+type writeSeal sealing
+
+func (e *writeSeal) execute(a *applier) bool {
+	h := e.hosted
 	d := &dormant{row: e.row, state: h.machine.State(), conf: h.machine.Configuration(), damage: e.damage}
 	d.row.Space = uint32(h.machine.Space())
 	h.letGo()
@@ -150,6 +144,8 @@ func (a *applier) seal(j job) bool {
 	a.worker.inbox.post(wasSealed{dormant: d, former: h.replica})
 	return true
 }
+
+func (e *writeSeal) abandon() { e.hosted.letGo() }
 
 // letGo releases what a replica holds of the engine.
 func (h *hosted) letGo() {
@@ -165,25 +161,19 @@ type wasSealed struct {
 
 func (e wasSealed) happen(w *worker) {
 	id := e.dormant.shard()
-	w.store.mu.Lock()
-	delete(w.store.sealing, id)
-	delete(w.store.reserved, id)
-	delete(w.store.wanting, id)
-	w.store.sealed[id] = e.dormant
-	w.store.mu.Unlock()
+	phaseReached{id, phaseSealed, reported{sealed: e.dormant}}.happen(w)
 	if e.former != nil {
 		w.voidLog(e.former)
 	}
 	w.store.log.Info("sealed a replica", "shard", id, "generation", e.dormant.row.Seal.Generation, "attempt", e.dormant.row.Seal.Attempt,
 		"applied", e.dormant.state.Applied.Index)
-	w.store.changed()
 }
 
 // unseal lets a sealed replica act again: the attempt was retired. It comes back
 // as one that has lost its log, or as a reserved one that never had any.
-func (s *Store) unseal(id ident.ShardID, attempt uint64) {
-	d := s.sealed[id]
-	if d == nil || s.busy(id) || d.row.Seal.GetAttempt() > attempt {
+func (s *Store) unseal(l *lifecycle, attempt uint64) {
+	d := l.sealed
+	if d == nil || d.row.Seal.GetAttempt() > attempt {
 		return
 	}
 	row := proto.CloneOf(d.row)
@@ -192,18 +182,14 @@ func (s *Store) unseal(id ident.ShardID, attempt uint64) {
 		row.Seal.Generation--
 		next := *d
 		next.row = row
-		s.recordSeal(&next)
+		s.recordSeal(l, &next)
 		return
 	}
 	row.Seal = nil
 	if row.Space == 0 {
 		row.State = localpb.ReplicaState_REPLICA_STATE_RESERVED
-		s.naming[id] = true
-		delete(s.sealed, id)
-		s.recorder.records.post(record{
-			sync: true, worker: s.workerOf(id), done: nameReserved{row},
-			write: func(_ *recorder, b engine.Batch) { putReplica(b, row) },
-		})
+		l.sealed = nil
+		s.recordReserved(l, row)
 		return
 	}
 	row.State = localpb.ReplicaState_REPLICA_STATE_RUNNING

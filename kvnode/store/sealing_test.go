@@ -293,7 +293,7 @@ func TestASealedReplicaTellsWhatItsApplierHadInHand(t *testing.T) {
 // shard, not even the one to begin the next generation with.
 func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
 	a := newAlone(t, 1, 64<<20, 8<<20)
-	h := a.hosted[1]
+	h := a.replicas[1].running
 	id := h.replica.Identity()
 	space, err := a.config.Engine.CreateSpace()
 	if err != nil {
@@ -307,7 +307,7 @@ func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
 			Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 1000, Term: h.replica.Term()}},
 		},
 	}}
-	a.moving.receiving[1] = r
+	a.replicas[1].incoming, a.incomingCount = r, 1
 	a.workers[0].inbox.post(arrived{r})
 	a.Order(&pdpb.Order{
 		Shard: &metapb.Shard{Id: 1, Version: 1, Generation: 1},
@@ -317,8 +317,8 @@ func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
 	if told := a.Report()[0]; told.Sealed == nil {
 		t.Fatalf("it is not sealed: %v", told)
 	}
-	if len(a.moving.receiving) > 0 || !ended {
-		t.Errorf("%d states are on their way in, and the sender was told of its end: %v", len(a.moving.receiving), ended)
+	if a.incomingCount > 0 || !ended {
+		t.Errorf("%d states are on their way in, and the sender was told of its end: %v", a.incomingCount, ended)
 	}
 }
 

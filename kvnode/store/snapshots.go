@@ -35,19 +35,6 @@ type Carrier interface {
 // maxReceptions bounds the states that are received at once.
 const maxReceptions = 4
 
-// movements are the states on their way. The store's mutex guards them.
-type movements struct {
-	sending   map[*hosted]map[ident.PeerID]*snapshot.Job
-	receiving map[ident.ShardID]*reception
-}
-
-func newMovements() movements {
-	return movements{
-		sending:   map[*hosted]map[ident.PeerID]*snapshot.Job{},
-		receiving: map[ident.ShardID]*reception{},
-	}
-}
-
 var errNoCarrier = errors.New("as many states as may be are on their way already")
 
 // sendSnapshot passes on a state that raft asks for. However it ends, raft is
@@ -75,15 +62,13 @@ func (w *worker) sendState(h *hosted, header snapshot.Header) {
 func (s *Store) beginSending(h *hosted, j *snapshot.Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	to := s.moving.sending[h]
-	if to[j.To] != nil {
+	if h.sending[j.To] != nil {
 		return false
 	}
-	if to == nil {
-		to = map[ident.PeerID]*snapshot.Job{}
-		s.moving.sending[h] = to
+	if h.sending == nil {
+		h.sending = map[ident.PeerID]*snapshot.Job{}
 	}
-	to[j.To] = j
+	h.sending[j.To] = j
 	return true
 }
 
@@ -96,10 +81,7 @@ type snapshotSent struct {
 
 func (e *snapshotSent) happen(w *worker) {
 	w.store.mu.Lock()
-	delete(w.store.moving.sending[e.hosted], e.job.To)
-	if len(w.store.moving.sending[e.hosted]) == 0 {
-		delete(w.store.moving.sending, e.hosted)
-	}
+	delete(e.hosted.sending, e.job.To)
 	w.store.mu.Unlock()
 	w.store.meter.snapshotSent(e.job.Sent.Load(), e.err)
 	if w.replicas[e.hosted.shard] == e.hosted {
@@ -144,21 +126,23 @@ func (s *Store) beginReceiving(r *reception) error {
 	h := &r.header
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	hosted := s.hosted[h.Shard]
+	l := s.lifecycleOf(h.Shard)
+	hosted := l.running
 	switch {
 	case s.stopping:
 		return fmt.Errorf("store %v is stopping", s.config.Store)
 	case hosted == nil && !h.Wanted:
 		return fmt.Errorf("store %v hosts no replica of shard %v", s.config.Store, h.Shard)
-	case s.moving.receiving[h.Shard] != nil:
+	case l.incoming != nil:
 		return fmt.Errorf("store %v receives a state of shard %v already", s.config.Store, h.Shard)
-	case len(s.moving.receiving) >= maxReceptions:
+	case s.incomingCount >= maxReceptions:
 		return fmt.Errorf("store %v receives %d states already", s.config.Store, maxReceptions)
 	}
 	if h.Wanted {
 		var err error
-		if r.want, err = s.wants(h); err == nil {
-			s.moving.receiving[h.Shard] = r
+		if r.want, err = s.wants(l, h); err == nil {
+			l.incoming = r
+			s.incomingCount++
 		}
 		return err
 	}
@@ -172,7 +156,8 @@ func (s *Store) beginReceiving(r *reception) error {
 		return fmt.Errorf("the state ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)
 	}
 	r.hosted = hosted
-	s.moving.receiving[h.Shard] = r
+	l.incoming = r
+	s.incomingCount++
 	return nil
 }
 
@@ -191,9 +176,13 @@ func (e stateReached) happen(w *worker) {
 
 // leave makes room for the next state.
 func (r *reception) leave() {
-	r.store.mu.Lock()
-	delete(r.store.moving.receiving, r.header.Shard)
-	r.store.mu.Unlock()
+	r.store.update(r.header.Shard, func(l *lifecycle) {
+		if l.incoming == r {
+			l.incoming = nil
+			r.store.incomingCount--
+			r.store.prune(l)
+		}
+	})
 }
 
 // Take implements snapshot.Reception.
@@ -231,16 +220,20 @@ func (e arrived) happen(w *worker) {
 	h := e.hosted
 	staged := &shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.reception}
 	if w.replicas[h.shard] != h || !h.awake || !h.replica.Restore(staged) {
-		w.applier.jobs.post(job{useless: e.reception})
+		w.applier.jobs.post(job{task: dropSnapshot{e.reception}})
 		return
 	}
 	w.touch(h)
 }
 
-// install names a staged state in the catalogue in place of the replica's own.
-func (a *applier) install(j job) bool {
-	r := j.install.Owner.(*reception)
-	e, err := a.switchTo(j.hosted, r, j.install)
+// installSnapshot names a staged state in the catalogue in place of the replica's own.
+type installSnapshot struct {
+	hosted *hosted
+	staged *shard.Staged
+}
+
+func (t installSnapshot) execute(a *applier) bool {
+	e, err := a.switchTo(t.hosted, t.staged.Owner.(*reception), t.staged)
 	if err != nil {
 		a.store.fault("install a snapshot", err)
 		return false
@@ -305,8 +298,10 @@ func (a *applier) name(h *hosted, r *reception) error {
 	return a.store.config.Engine.Commit(b, true)
 }
 
-// discard drops the space of a state that nobody needs.
-func (a *applier) discard(r *reception) bool {
+// dropSnapshot drops the space of a state that nobody needs.
+type dropSnapshot struct{ *reception }
+
+func (r dropSnapshot) execute(a *applier) bool {
 	if err := a.store.config.Engine.DropSpace(r.space); err != nil {
 		a.store.fault("drop a useless snapshot", err)
 		return false
@@ -357,5 +352,5 @@ func (e *installed) abandon() { e.view.Release() }
 
 // giveUp has the space of a state dropped that raft did not take.
 func (w *worker) giveUp(s *shard.Staged) {
-	w.applier.jobs.post(job{useless: s.Owner.(*reception)})
+	w.applier.jobs.post(job{task: dropSnapshot{s.Owner.(*reception)}})
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -200,18 +199,13 @@ type Store struct {
 	change bell
 
 	// mu guards who is where; the replicas themselves belong to their loops.
-	mu       sync.Mutex
-	minted   uint64 // names of this boot
-	hosted   map[ident.ShardID]*hosted
-	reserved map[ident.ShardID]*localpb.Replica
-	naming   map[ident.ShardID]bool // names under way into the catalogue
-	forming  map[ident.ShardID]bool
-	sealed   map[ident.ShardID]*dormant
-	sealing  map[ident.ShardID]bool
-	wanting  map[ident.ShardID]*want
-	moving   movements
-	driver   uint64 // the greatest term of a placement driver that gave orders
-	stopping bool
+	mu            sync.Mutex
+	minted        uint64 // names of this boot
+	replicas      map[ident.ShardID]*lifecycle
+	wantCount     int    // records with a want, so that a tick need not search them
+	incomingCount int    // records with an incoming snapshot
+	driver        uint64 // the greatest term of a placement driver that gave orders
+	stopping      bool
 
 	stop  context.CancelFunc
 	loops sync.WaitGroup
@@ -226,14 +220,7 @@ func Open(c Config) (*Store, error) {
 	}
 	s := &Store{
 		config: c, log: c.Log, change: newBell(), hurry: newBell(), departed: newBell(),
-		hosted:   map[ident.ShardID]*hosted{},
-		reserved: map[ident.ShardID]*localpb.Replica{},
-		naming:   map[ident.ShardID]bool{},
-		forming:  map[ident.ShardID]bool{},
-		sealed:   map[ident.ShardID]*dormant{},
-		sealing:  map[ident.ShardID]bool{},
-		wanting:  map[ident.ShardID]*want{},
-		moving:   newMovements(),
+		replicas: map[ident.ShardID]*lifecycle{},
 		stop:     func() {},
 	}
 	s.config.Raft.Latest = s.latest

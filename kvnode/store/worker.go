@@ -315,7 +315,8 @@ func (w *worker) dispatch() {
 		w.feed(job{hosted: h, run: *run})
 	}
 	for _, i := range w.out.Installs {
-		w.feed(job{hosted: w.replicas[i.Replica.Identity().Shard], install: i.Staged})
+		h := w.replicas[i.Replica.Identity().Shard]
+		w.feed(job{hosted: h, task: installSnapshot{h, i.Staged}})
 	}
 	for _, s := range w.out.Useless {
 		w.giveUp(s)

@@ -1,0 +1,118 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/localpb"
+)
+
+// phase is the state of a replica's lifecycle on this store.
+type phase string
+
+const (
+	phaseAbsent    phase = "absent"
+	phaseReserving phase = "reserving" // its ID is being written to the catalogue
+	phaseReserved  phase = "reserved"  // it has an ID that never acted, and no data
+	phaseForming   phase = "forming"   // its log and its space are being created
+	phaseRunning   phase = "running"   // a worker drives it
+	phaseSealing   phase = "sealing"   // its seal is being written (R19)
+	phaseSealed    phase = "sealed"    // it is stopped, and may wait for a snapshot (R20)
+	phaseDropping  phase = "dropping"  // its catalogue row and its space are being removed
+)
+
+// transitions lists the phases that may follow each phase (S2).
+var transitions = map[phase][]phase{
+	phaseAbsent:    {phaseReserving, phaseForming, phaseSealing},
+	phaseReserving: {phaseReserved},
+	phaseReserved:  {phaseForming, phaseSealing, phaseDropping},
+	phaseForming:   {phaseRunning, phaseAbsent, phaseReserved, phaseSealed}, // a failure restores the previous phase
+	phaseRunning:   {phaseSealing, phaseDropping},
+	phaseSealing:   {phaseSealed, phaseDropping}, // an earlier Discard reaches the worker first
+	phaseSealed:    {phaseReserving, phaseForming, phaseSealing, phaseDropping},
+	phaseDropping:  {phaseAbsent},
+}
+
+// lifecycle is the store's record of its replica of one shard (S1). Store.mu
+// guards it.
+type lifecycle struct {
+	shard           ident.ShardID
+	phase, previous phase
+	reported
+	// want is set while a sealed replica waits for a snapshot.
+	want *want
+	// incoming is the snapshot being received. It may outlast the replica.
+	incoming *reception
+}
+
+// reported is what the store reports of a replica; at most one field is set. A
+// busy replica keeps that of its previous phase or has none, because a new
+// phase is reported only once it is durable (S3).
+type reported struct {
+	reserved *localpb.Replica
+	running  *hosted
+	sealed   *dormant
+}
+
+// busy reports whether a change of the replica is being written.
+func (l *lifecycle) busy() bool {
+	return l.phase == phaseReserving || l.phase == phaseForming || l.phase == phaseSealing || l.phase == phaseDropping
+}
+
+// lifecycleOf returns the record of a shard. That of an absent replica enters
+// Store.replicas with its first transition. The caller holds s.mu.
+func (s *Store) lifecycleOf(id ident.ShardID) *lifecycle {
+	if l := s.replicas[id]; l != nil {
+		return l
+	}
+	return &lifecycle{shard: id, phase: phaseAbsent}
+}
+
+// become changes the phase of a replica. The caller holds s.mu.
+func (s *Store) become(l *lifecycle, next phase) {
+	invariant.True(slices.Contains(transitions[l.phase], next), "the replica of shard %v is %s and cannot become %s", l.shard, l.phase, next)
+	l.previous, l.phase = l.phase, next
+	s.replicas[l.shard] = l
+	s.prune(l)
+}
+
+// prune removes a record that holds nothing. The caller holds s.mu.
+func (s *Store) prune(l *lifecycle) {
+	if l.phase == phaseAbsent && l.incoming == nil {
+		delete(s.replicas, l.shard)
+	}
+}
+
+// setWant starts or, with nil, ends the wait for a snapshot. The caller holds s.mu.
+func (s *Store) setWant(l *lifecycle, x *want) {
+	if l.want != nil {
+		s.wantCount--
+	}
+	if l.want = x; x != nil {
+		s.wantCount++
+	}
+}
+
+// update changes the record of a shard under s.mu.
+func (s *Store) update(id ident.ShardID, change func(*lifecycle)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(s.lifecycleOf(id))
+}
+
+// phaseReached ends a busy phase: the catalogue durably has the new one.
+type phaseReached struct {
+	shard ident.ShardID
+	phase phase
+	reported
+}
+
+func (e phaseReached) happen(w *worker) {
+	w.store.update(e.shard, func(l *lifecycle) {
+		l.reported = e.reported
+		w.store.setWant(l, nil)
+		w.store.become(l, e.phase)
+	})
+	w.store.changed()
+}

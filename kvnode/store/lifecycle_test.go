@@ -1,0 +1,68 @@
+package store
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// randomOrder returns an instruction that may change the lifecycle of shard 1.
+func (a *alone) randomOrder(random *rand.Rand) *pdpb.Order {
+	var peer uint64
+	for _, r := range a.Report() {
+		peer = r.Peer
+	}
+	generation, attempt := 1+random.Uint32N(2), random.Uint64N(4)
+	all := []*pdpb.Order{
+		{Step: &pdpb.Order_Reserve{Reserve: &pdpb.Reserve{}}},
+		{Step: &pdpb.Order_Form{Form: &pdpb.Form{}}},
+		{Step: &pdpb.Order_Create{Create: &pdpb.Create{}}},
+		{Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: peer}}},
+		{Step: &pdpb.Order_Seal{Seal: &pdpb.Seal{Generation: generation, Attempt: attempt}}},
+		{Step: &pdpb.Order_Unseal{Unseal: &pdpb.Unseal{Attempt: attempt}}},
+	}
+	o := all[random.IntN(len(all))]
+	o.Shard = &metapb.Shard{Id: 1, Version: 1, Generation: generation, Formation: &metapb.Formation{
+		Generation: generation, Members: []*metapb.Peer{{Id: max(peer, 1), Store: 1}},
+	}}
+	return o
+}
+
+// Instructions arrive between any two steps of the loops. No sequence may cause
+// a forbidden transition, or a report that the catalogue does not back (S2, S3).
+func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
+	a := newAlone(t, 1, 64<<20, 8<<20)
+	random := rand.New(rand.NewPCG(1, 2))
+	steps := []func(){func() { a.hand.Turn(0) }, func() { a.hand.Apply(0) }, func() { a.hand.Record() }}
+	for round := range 3000 {
+		for range 4 {
+			a.Order(a.randomOrder(random))
+			for range random.IntN(4) {
+				steps[random.IntN(len(steps))]()
+			}
+		}
+		a.settle()
+		rows, err := a.config.Local.replicas()
+		reports := a.Report()
+		if err != nil || len(rows) != len(reports) ||
+			len(rows) == 1 && (rows[0].Peer != reports[0].Peer || (rows[0].Seal == nil) != (reports[0].Sealed == nil)) {
+			t.Fatalf("round %d: the store reports %v, the catalogue has %v, error %v", round, reports, rows, err)
+		}
+		if l := a.lifecycleOf(1); l.busy() || len(a.replicas) != len(rows) || (l.want == nil) != (a.wantCount == 0) {
+			t.Fatalf("round %d: %d records and %d wants remain: %+v", round, len(a.replicas), a.wantCount, l)
+		}
+	}
+}
+
+func TestForbiddenTransitionStopsTheStore(t *testing.T) {
+	a := newAlone(t, 1, 64<<20, 8<<20)
+	defer func() {
+		if got, _ := recover().(string); !strings.Contains(got, "is running and cannot become reserved") {
+			t.Errorf("panic %q", got)
+		}
+	}()
+	a.become(a.lifecycleOf(1), phaseReserved)
+}
