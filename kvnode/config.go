@@ -45,6 +45,8 @@ type Config struct {
 	// NoSleep keeps replicas awake though nobody uses their groups. All nodes of
 	// a cluster should agree.
 	NoSleep bool
+	// NoReadBoost leaves GOMAXPROCS unchanged while reads wait for the disk.
+	NoReadBoost bool
 	// MaxClockSkew is how far the node's clock may be from the median of those
 	// that it hears for it to lead: 500 ms.
 	MaxClockSkew time.Duration

@@ -9,14 +9,15 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"runtime"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/sched"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/version"
@@ -30,9 +31,8 @@ type Daemon struct {
 	Formats []version.Format
 	// Linked names a library that it is linked with, for --version.
 	Linked string
-	// Environment is what that library reads before the program begins, as
-	// name=value. What is set already stays.
-	Environment []string
+	// Environment, if not nil, returns the name=value settings of --malloc-tuning.
+	Environment func() []string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
 	// Addresses are checked before Start.
@@ -55,11 +55,7 @@ type Runner interface{ Run(context.Context) error }
 // an address that can never work, 1 otherwise.
 // The first signal stops it in good order, a second one at once.
 func Main(d Daemon) {
-	beginAnew(d.Environment)
-	tolerateGarbage()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // later signals have their usual effect
-	if err := Command(d).ExecuteContext(ctx); err != nil {
+	if err := Command(d).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", d.Name, err)
 		if errors.As(err, new(*address.Error)) {
 			os.Exit(2)
@@ -74,6 +70,9 @@ type options struct {
 	pidFile             string
 	cores               uint
 	logLevel, logFormat string
+	timerSlack          time.Duration
+	mallocTuning        bool
+	gcHeadroomBytes     uint64
 }
 
 // Command is the daemon's command line.
@@ -92,6 +91,9 @@ func Command(d Daemon) *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true
 	d.Flags(cmd.Flags())
 	o.flags(cmd.Flags())
+	if d.Environment != nil {
+		cmd.Flags().BoolVar(&o.mallocTuning, "malloc-tuning", true, "re-execute at startup with GLIBC_TUNABLES that trade memory for CPU, unless the variable is set")
+	}
 	return cmd
 }
 
@@ -108,7 +110,9 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.common.TLS.Key, "tls-key", "", "PEM `file` of its key")
 	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the authority that signed the others' certificates")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
-	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default all, or what GOMAXPROCS says)")
+	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
+	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
+	f.Uint64Var(&o.gcHeadroomBytes, "gc-headroom-bytes", 32<<20, "`bytes` that a small heap may grow by between garbage collections; 0 or $GOGC turns it off")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 }
@@ -125,9 +129,12 @@ func (o *options) run(ctx context.Context, d Daemon, flags *pflag.FlagSet) error
 	if err := bypassProxies(); err != nil {
 		return err
 	}
-	if o.cores > 0 {
-		runtime.GOMAXPROCS(int(o.cores))
+	if err := o.tune(d); err != nil {
+		return err
 	}
+	// After tune: a signal caught before the program is re-executed would be lost.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // later signals have their usual effect
 	runner, err := d.Start(o.common)
 	if err != nil {
 		return err
@@ -142,5 +149,24 @@ func (o *options) run(ctx context.Context, d Daemon, flags *pflag.FlagSet) error
 		return err
 	}
 	log.Info("stopped")
+	return nil
+}
+
+// tune applies the runtime flags. scripts/bench-runtime measures what each saves.
+func (o *options) tune(d Daemon) error {
+	switch {
+	case o.timerSlack < 0 || o.timerSlack > 10*time.Millisecond:
+		return fmt.Errorf("--timer-slack is %v: give 0 to 10ms, well below a Raft tick", o.timerSlack)
+	case o.gcHeadroomBytes > 1<<30:
+		return fmt.Errorf("--gc-headroom-bytes is %d: give at most 1 GiB, or set GOGC", o.gcHeadroomBytes)
+	case o.cores > 0:
+		sched.SetProcs(int(o.cores))
+	}
+	var settings []string
+	if o.mallocTuning {
+		settings = d.Environment()
+	}
+	reexec(o.timerSlack, settings)
+	startPacer(o.gcHeadroomBytes)
 	return nil
 }

@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
+const headroomBytes = 32 << 20
+
 func TestLittleIsAliveSoGarbageMayPileUp(t *testing.T) {
 	for alive, percent := range map[uint64]int{
 		0: 3200, 4 << 20: 800, 16 << 20: 200, 32 << 20: 100, 1 << 30: 100,
 	} {
-		if got := percentFor(alive); got != percent {
+		if got := percentFor(headroomBytes, alive); got != percent {
 			t.Errorf("%d bytes alive: GOGC=%d, want %d", alive, got, percent)
 		}
 	}
@@ -21,8 +23,8 @@ func TestLittleIsAliveSoGarbageMayPileUp(t *testing.T) {
 func TestEachCollectionAdjusts(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
-	tolerateGarbage()
-	ballast := make([]byte, 2*garbageBytes)
+	startPacer(headroomBytes)
+	ballast := make([]byte, 2*headroomBytes)
 	collectUntil(t, func(percent int) bool { return percent == defaultPercent })
 	runtime.KeepAlive(ballast) // from here on it is garbage
 	collectUntil(t, func(percent int) bool { return percent > 2*defaultPercent })

@@ -45,7 +45,7 @@ type Config struct {
 	// MaxOpenFiles bounds the table files held open; 4096. -1 holds all.
 	MaxOpenFiles int
 	// BackgroundJobs is how many jobs run at once, one flush and the rest
-	// compactions; the number of CPUs, but 2 to 7.
+	// compactions; the number of usable cores, but 2 to 7.
 	BackgroundJobs int
 }
 
@@ -66,7 +66,7 @@ func (c Config) withDefaults() Config {
 	c.MaxFamilies = or(c.MaxFamilies, 256)
 	c.SpareFamilies = or(c.SpareFamilies, 64)
 	c.MaxOpenFiles = or(c.MaxOpenFiles, 4096)
-	c.BackgroundJobs = or(c.BackgroundJobs, min(max(runtime.NumCPU(), 2), maxBackgroundJobs))
+	c.BackgroundJobs = or(c.BackgroundJobs, min(max(runtime.GOMAXPROCS(0), 2), maxBackgroundJobs))
 	return c
 }
 

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/linxGnu/grocksdb"
 
+	"github.com/miruvor/miruvor/internal/sched"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -48,6 +50,8 @@ type Engine struct {
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
+
+	delayed atomic.Bool // RocksDB throttled writes at the last call of Stalled
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -118,6 +122,9 @@ func (e *Engine) write(image *grocksdb.WriteBatch, sync bool) error {
 	o := e.options.write
 	if sync {
 		o = e.options.sync
+	}
+	if e.delayed.Load() { // RocksDB sleeps 1 ms at a time, which --timer-slack would stretch
+		defer sched.SetTimerSlack(50 * time.Microsecond)()
 	}
 	if err := e.db.Write(o, image); err != nil {
 		return e.fail("commit", err)

@@ -22,7 +22,9 @@ func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	if e.closed {
 		return false, 0
 	}
-	return e.property("rocksdb.is-write-stopped") > 0, e.property("rocksdb.actual-delayed-write-rate")
+	delayedRate = e.property("rocksdb.actual-delayed-write-rate")
+	e.delayed.Store(delayedRate > 0)
+	return e.property("rocksdb.is-write-stopped") > 0, delayedRate
 }
 
 // LatestSequence counts the writes that the store has seen in its life. Noted

@@ -20,6 +20,6 @@ func Environment() []string {
 		fmt.Sprintf("glibc.malloc.mmap_threshold=%d", kept),
 		fmt.Sprintf("glibc.malloc.trim_threshold=%d", kept),
 		fmt.Sprintf("glibc.malloc.top_pad=%d", 16<<20),
-		fmt.Sprintf("glibc.malloc.arena_max=%d", max(2, runtime.NumCPU())),
+		fmt.Sprintf("glibc.malloc.arena_max=%d", max(2, runtime.GOMAXPROCS(0))),
 	}, ":")}
 }

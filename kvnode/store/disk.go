@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/sched"
 )
 
 // disk has reads that wait for the disk wait side by side. A call into the engine
@@ -17,15 +19,17 @@ import (
 // could wait for one read at a time, and disks are fast only when they are asked
 // for many. While reads wait, this process has more processors, and each reader
 // takes few reads at a time. Where nothing waits that would cost a quarter more
-// CPU (docs/design/0028).
+// CPU (scripts/bench-runtime measures the gain).
 //
 // Nil is the disk of readers that are moved by hand: nothing waits for it.
 type disk struct {
+	boost bool // false: only measure
 	calls atomic.Uint32
 	waits atomic.Int64 // of a thousand of the latest calls, so many waited
-	slow  atomic.Bool  // reads wait; changed under processors
+	slow  atomic.Bool  // reads wait; changed under mu
 
-	changed time.Time // when slow was, under processors
+	mu      sync.Mutex
+	changed time.Time // when slow was, under mu
 }
 
 const (
@@ -43,11 +47,8 @@ const (
 	diskMood = time.Second
 )
 
-// processors is held by who changes how many there are.
-var processors sync.Mutex
-
-func newDisk(r prometheus.Registerer) *disk {
-	d := &disk{}
+func newDisk(r prometheus.Registerer, boost bool) *disk {
+	d := &disk{boost: boost}
 	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "miruvor", Subsystem: "store", Name: "reads_waiting_ratio",
 		Help: "How many of the latest calls to read waited for the disk; from 0.2 on more are made at once.",
@@ -101,9 +102,9 @@ func (d *disk) note(waited bool) {
 // turn begins or ends the time in which reads wait, unless less than rest has
 // passed since it was changed.
 func (d *disk) turn(slow bool, rest time.Duration) {
-	processors.Lock()
-	defer processors.Unlock()
-	if d.slow.Load() == slow || time.Since(d.changed) < rest {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.boost || d.slow.Load() == slow || time.Since(d.changed) < rest {
 		return
 	}
 	d.slow.Store(slow)
@@ -112,7 +113,7 @@ func (d *disk) turn(slow bool, rest time.Duration) {
 	if !slow {
 		more = -diskReads
 	}
-	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + more)
+	sched.AddProcs(more)
 }
 
 // times of a thread: how often it was given a core, and for how long it had one or

@@ -14,7 +14,7 @@ func TestReadsThatWaitDoSoTogether(t *testing.T) {
 	if timesOfThread() == (times{}) {
 		t.Skip("this kernel does not count the times of threads")
 	}
-	d, before := newDisk(nil), runtime.GOMAXPROCS(0)
+	d, before := newDisk(nil, true), runtime.GOMAXPROCS(0)
 	watch := func(calls int, nanoseconds int64) {
 		for range calls {
 			d.calls.Store(watched - 1) // this one is looked at
@@ -40,5 +40,16 @@ func TestReadsThatWaitDoSoTogether(t *testing.T) {
 	watch(8, 2*longWait.Nanoseconds())
 	if d.close(); runtime.GOMAXPROCS(0) != before {
 		t.Errorf("it kept processors: %d instead of %d", runtime.GOMAXPROCS(0), before)
+	}
+}
+
+func TestWithoutReadBoostWaitsAreOnlyMeasured(t *testing.T) {
+	d, before := newDisk(nil, false), runtime.GOMAXPROCS(0)
+	defer d.close()
+	for range 8 {
+		d.note(true)
+	}
+	if got := runtime.GOMAXPROCS(0); got != before || d.waits.Load() <= manyWaits {
+		t.Errorf("GOMAXPROCS went from %d to %d; %d of 1000 reads waited", before, got, d.waits.Load())
 	}
 }

@@ -57,6 +57,8 @@ type Config struct {
 	// Readers serve reads: default the number of cores, at least 16, for they may
 	// all wait for the disk.
 	Readers int
+	// NoReadBoost leaves GOMAXPROCS unchanged while reads wait for the disk.
+	NoReadBoost bool
 	// TickEvery is the unit of Raft's time: 50 ms.
 	TickEvery time.Duration
 	// Raft is the timing of the groups; its Clock defaults to the wall clock.
@@ -254,7 +256,7 @@ func (s *Store) Start() {
 			loops = append(loops, s.workers[i].keeper.run)
 		}
 	}
-	s.readers.disk = newDisk(s.config.Metrics)
+	s.readers.disk = newDisk(s.config.Metrics, !s.config.NoReadBoost)
 	for range s.config.Readers {
 		loops = append(loops, s.readers.run)
 	}

@@ -15,7 +15,7 @@ func main() {
 	daemon.Main(daemon.Daemon{
 		Name: "miruvor-kvnode", Short: "Run a storage node",
 		Formats: append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),
-		Linked:  rocks.Version(), Environment: rocks.Environment(),
+		Linked:  rocks.Version(), Environment: rocks.Environment,
 		Flags: o.flags,
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "metrics-addr"},

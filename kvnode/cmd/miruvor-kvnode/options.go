@@ -42,6 +42,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.NoSleep, "no-sleep", false, "keep replicas awake though nobody uses their shards; the same for all nodes of a cluster")
 	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", 500*time.Millisecond, "how far the clock may be from the median of all nodes that are heard for this one to lead: a `time`")
 	f.StringToStringVar(&c.Labels, "label", nil, "where the node stands, `name=value`, such as zone=a")
+	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS by 16 while reads wait for a slow disk")
 	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores)")
 	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 256<<20, "`bytes` of memory for blocks read from disk")
 	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 64<<20, "`bytes` of memory for values that are read again and again, at least 32 MiB")
