@@ -1,8 +1,12 @@
 package sched
 
 import (
+	"io/fs"
+	"os"
+	"regexp"
 	"runtime"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,5 +60,24 @@ func TestTheTimerSlackIsRestored(t *testing.T) {
 	during := slack()
 	if restore(); during != time.Microsecond || slack() != time.Millisecond {
 		t.Errorf("the slack was %v and is %v", during, slack())
+	}
+}
+
+func TestNoServerBypassesTheCPULimit(t *testing.T) {
+	bypass, root := regexp.MustCompile(`runtime\.(NumCPU\(|GOMAXPROCS\([^0])`), os.DirFS("../..")
+	for _, dir := range []string{"internal", "kvnode", "pd", "router", "shard"} {
+		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			text, err := fs.ReadFile(root, path)
+			if bypass.Match(text) != (path == "internal/sched/sched.go") {
+				t.Errorf("%s: size by runtime.GOMAXPROCS(0), and change it only in internal/sched", path)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }
