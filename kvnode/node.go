@@ -204,7 +204,7 @@ func (n *Node) listenAndServe() {
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.transport.Register(n.hops)
 	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n, unsent: budget.Budget{Max: maxUnsentBytes}})
-	n.server = grpc.NewServer(n.hops.Take(creds))
+	n.server = grpc.NewServer(n.hops.WrapCredentials(creds))
 	grpc_health_v1.RegisterHealthServer(n.server, n.health)
 	reflection.Register(n.server)
 	n.loops.Go(func() {

@@ -38,7 +38,7 @@ var _ grpc.ClientConnInterface = Caller{}
 
 // connectTimeout bounds the TCP handshake alone, which is one round trip and does
 // not wait for a busy process. On a slower link a store counts as gone anyway
-// (silentFor), and a new attempt finds the end of a partition sooner than TCP's
+// (maxMissed), and a new attempt finds the end of a partition sooner than TCP's
 // retransmissions do.
 const connectTimeout = time.Second
 
@@ -50,19 +50,19 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 		return nil, status.Error(codes.Unavailable, dial.Explain(err.Error()))
 	}
 	d := drpcconn.NewWithOptions(connection, drpcconn.Options{Manager: options()})
-	go connection.listen(d.Closed())
+	go connection.watch(d.Closed())
 	if c.Cluster != 0 {
 		ctx = drpcmetadata.Add(ctx, clusterKey, c.Cluster.String())
 	}
 	s, err := d.NewStream(ctx, method, encoding{})
 	if err == nil {
-		err = s.MsgRecv(nil, sign{})
+		err = s.MsgRecv(nil, heartbeat{})
 	}
 	if err != nil {
-		_ = d.Close() // what matters is why it came to that
+		_ = d.Close() // err is the cause to report
 		return nil, status.Error(codes.Unavailable, c.explain(ctx, err))
 	}
-	return &called{stream: stream{s}, ctx: ctx, close: func() { _ = d.Close() }}, nil
+	return &clientStream{stream: stream{s}, ctx: ctx, close: func() { _ = d.Close() }}, nil
 }
 
 // explain says why a new connection ended before the server's first message.
@@ -74,12 +74,12 @@ func (c Caller) explain(ctx context.Context, err error) string {
 	return dial.Explain(plain(err))
 }
 
-// Invoke is for single calls, which nothing of ours makes this way.
+// Invoke always fails: unary calls are not supported.
 func (c Caller) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
-	return status.Error(codes.Unimplemented, "only streams go this way")
+	return status.Error(codes.Unimplemented, "only streaming calls are supported")
 }
 
-func (c Caller) connect(ctx context.Context) (*heard, error) {
+func (c Caller) connect(ctx context.Context) (*watchedConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dial.Timeout)
 	defer cancel()
 	dialer := net.Dialer{Timeout: connectTimeout}
@@ -90,7 +90,7 @@ func (c Caller) connect(ctx context.Context) (*heard, error) {
 	secured, _, err := c.Credentials.ClientHandshake(ctx, c.Address, raw)
 	if err != nil {
 		_ = raw.Close()
-		return nil, fmt.Errorf("agree on keys with %s: %w", c.Address, err)
+		return nil, fmt.Errorf("TLS handshake with %s: %w", c.Address, err)
 	}
-	return &heard{Conn: drpcmigrate.NewHeaderConn(secured, drpcmigrate.DRPCHeader)}, nil
+	return &watchedConn{Conn: drpcmigrate.NewHeaderConn(secured, drpcmigrate.DRPCHeader)}, nil
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/miruvor/miruvor/internal/vtcodec"
 )
 
-// keptBytes is the greatest buffer that a stream keeps for its next message.
-const keptBytes = 1 << 20
+// maxReusedBytes is the largest buffer that a stream keeps for its next message.
+const maxReusedBytes = 1 << 20
 
 // options of both ends.
 func options() drpcmanager.Options {
 	return drpcmanager.Options{
 		Reader: drpcwire.ReaderOptions{MaximumBufferSize: callstream.MaxMessageBytes},
-		Stream: drpcstream.Options{MaximumBufferSize: keptBytes},
+		Stream: drpcstream.Options{MaximumBufferSize: maxReusedBytes},
 	}
 }
 
@@ -35,25 +35,25 @@ type encoding struct{}
 
 func (encoding) Marshal(m drpc.Message) ([]byte, error) { return vtcodec.Append(nil, m) }
 
-// MarshalAppend is what DRPC calls where there is one.
+// MarshalAppend lets DRPC reuse its buffer.
 func (encoding) MarshalAppend(to []byte, m drpc.Message) ([]byte, error) {
 	return vtcodec.Append(to, m)
 }
 
 func (encoding) Unmarshal(from []byte, m drpc.Message) error { return vtcodec.Read(from, m) }
 
-// ending is how a served stream ends, well or not: DRPC carries a number and a
-// text, which is the whole status of gRPC here, with its details.
-type ending struct{ *status.Status }
+// finalStatus ends every served stream, also a successful one. DRPC errors have only a code
+// and a text, so the text holds the encoded gRPC status.
+type finalStatus struct{ *status.Status }
 
 // statusCode marks an error whose text is a status.
 const statusCode = 1
 
-func (e ending) Code() uint64 { return statusCode }
+func (e finalStatus) Code() uint64 { return statusCode }
 
-func (e ending) Error() string {
+func (e finalStatus) Error() string {
 	text, err := proto.Marshal(e.Proto())
-	if err != nil { // it quotes what is no text, such as a key
+	if err != nil { // the message is not UTF-8, such as a quoted key
 		said := status.New(e.Status.Code(), strings.ToValidUTF8(e.Message(), "?"))
 		text, err = proto.Marshal(said.Proto())
 	}
@@ -61,20 +61,19 @@ func (e ending) Error() string {
 	return string(text)
 }
 
-// endOf reads what ended a stream from the error that DRPC tells. OK means that
-// the other side was done.
-func endOf(err error) *status.Status {
+// statusOf decodes a stream's final status from DRPC's error. OK is a normal end.
+func statusOf(err error) *status.Status {
 	if drpcerr.Code(err) != statusCode {
 		return status.New(codes.Unavailable, plain(err))
 	}
 	end := &rpcstatus.Status{}
 	if proto.Unmarshal([]byte(err.Error()), end) != nil {
-		return status.New(codes.Internal, "the other side ended the stream in words of its own")
+		return status.New(codes.Internal, "the other side ended the stream with a malformed status")
 	}
 	return status.FromProto(end)
 }
 
-// plain leaves out in which of DRPC's parts an error was noticed.
+// plain returns the innermost error's text, without DRPC's prefixes.
 func plain(err error) string {
 	for {
 		inner := errors.Unwrap(err)

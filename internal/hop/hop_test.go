@@ -95,7 +95,7 @@ func start(t testing.TB, c credentials.TransportCredentials) *rig {
 	r := &rig{store: &store{left: make(chan error, 16)}, address: listener.Addr().String(), hops: hop.NewServer()}
 	r.hops.Cluster = 7
 	kvpb.RegisterShardsServer(r.hops, r.store)
-	r.grpc = grpc.NewServer(r.hops.Take(c))
+	r.grpc = grpc.NewServer(r.hops.WrapCredentials(c))
 	grpc_health_v1.RegisterHealthServer(r.grpc, health.NewServer())
 	go func() { _ = r.grpc.Serve(listener) }() // ends with Stop
 	t.Cleanup(func() {
@@ -138,11 +138,11 @@ func echo(t testing.TB, s calls, key []byte) {
 func TestMessagesOfAllSizesTravel(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	s := open(t, t.Context(), r, insecure.NewCredentials())
-	great := 15 << 20
+	large := 15 << 20
 	if testing.Short() {
-		great = 3 << 20 // the race detector looks at more for so long that the store seems to be silent
+		large = 3 << 20 // the race detector looks at more for so long that the store seems to be silent
 	}
-	for _, size := range []int{0, 1, 4 << 10, 70 << 10, 1 << 20, great, 3} {
+	for _, size := range []int{0, 1, 4 << 10, 70 << 10, 1 << 20, large, 3} {
 		echo(t, s, bytes.Repeat([]byte{'k'}, size))
 	}
 	if err := s.CloseSend(); err != nil {
@@ -163,7 +163,7 @@ func TestAMessageBeyondTheBoundEndsTheStream(t *testing.T) {
 	echo(t, open(t, t.Context(), r, insecure.NewCredentials()), []byte("still there"))
 }
 
-func TestWhyAStreamEndedIsTold(t *testing.T) {
+func TestTheFinalStatusReachesTheCaller(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	s := open(t, t.Context(), r, insecure.NewCredentials())
 	if err := s.Send(get([]byte("refuse"))); err != nil {
@@ -255,7 +255,7 @@ func TestAServerThatClosesEndsItsStreams(t *testing.T) {
 	}
 }
 
-func TestWhatNobodyServesIsRefused(t *testing.T) {
+func TestAnUnknownMethodIsRefused(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	s, err := kvpb.NewKVClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Stream(t.Context())
 	if err != nil {
@@ -266,7 +266,7 @@ func TestWhatNobodyServesIsRefused(t *testing.T) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestAClosedPortIsUnavailable(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -279,8 +279,8 @@ func TestNobodyThere(t *testing.T) {
 	}
 }
 
-// A process that is stopped is still connected to by its system.
-func TestWhoSaysNothingIsGivenUp(t *testing.T) {
+// The kernel of a stopped process still accepts connections.
+func TestOpeningFailsWithoutAHeartbeat(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -293,11 +293,11 @@ func TestWhoSaysNothingIsGivenUp(t *testing.T) {
 }
 
 func saysNothing(err error) bool {
-	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "said nothing")
+	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "no heartbeat")
 }
 
-// A stream on which nothing is said lives on, until the other side stands still.
-func TestASilentStreamIsGivenUp(t *testing.T) {
+// An idle stream stays open until the heartbeats stop.
+func TestAStreamEndsWhenHeartbeatsStop(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	through := &gate{to: r.address}
 	r.address = through.open(t)
@@ -341,7 +341,7 @@ func (g *gate) open(t *testing.T) (address string) {
 				return
 			}
 			if !g.shut.Load() {
-				_, _ = near.Write(buffer[:n]) // nobody may listen any more
+				_, _ = near.Write(buffer[:n]) // the peer may have closed
 			}
 		}
 	}()
@@ -378,7 +378,7 @@ func TestGRPCSharesThePort(t *testing.T) {
 	})
 }
 
-// Whoever connects and calls nobody, or speaks out of turn, takes no room for ever.
+// A connection that opens no stream, or breaks the protocol, does not stay open.
 func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 	for name, said := range map[string]string{"silent": "", "out of turn": "\x05\x01\x01\x00"} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { closedInTime(t, said) }) })
@@ -388,7 +388,7 @@ func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 func closedInTime(t *testing.T, said string) {
 	l := bufconn.Listen(1 << 10)
 	hops := hop.NewServer()
-	server := grpc.NewServer(hops.Take(insecure.NewCredentials()))
+	server := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
 	go func() { _ = server.Serve(l) }() // ends with Stop
 	defer hops.Close()
 	defer server.Stop()

@@ -34,11 +34,11 @@ type Server struct {
 
 	mu     sync.Mutex
 	closed bool
-	served sync.WaitGroup // connections and their signs of life
+	served sync.WaitGroup // connections and their heartbeats
 }
 
-// silence is how long a connection may go without a stream.
-const silence = 10 * time.Second
+// idleTimeout is how long a connection may go without a stream.
+const idleTimeout = 10 * time.Second
 
 type method struct {
 	service any
@@ -49,7 +49,7 @@ type method struct {
 func NewServer() *Server {
 	s := &Server{methods: map[string]method{}}
 	o := options()
-	o.InactivityTimeout = silence
+	o.InactivityTimeout = idleTimeout
 	s.drpc = drpcserver.NewWithOptions(s, drpcserver.Options{Manager: o})
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
@@ -65,59 +65,58 @@ func (s *Server) RegisterService(desc *grpc.ServiceDesc, service any) {
 
 // HandleRPC implements drpc.Handler.
 func (s *Server) HandleRPC(from drpc.Stream, name string) error {
-	said, _ := drpcmetadata.Get(from.Context())
-	if cluster, ok := said[clusterKey]; ok && s.Cluster != 0 && cluster != s.Cluster.String() {
+	metadata, _ := drpcmetadata.Get(from.Context())
+	if cluster, ok := metadata[clusterKey]; ok && s.Cluster != 0 && cluster != s.Cluster.String() {
 		return fmt.Errorf("wrong cluster: the store at this address belongs to cluster %v, not to cluster %.16s; "+
 			"if the cluster was replaced, restart the router", s.Cluster, cluster)
 	}
-	if err := from.MsgSend(nil, sign{}); err != nil {
+	if err := from.MsgSend(nil, heartbeat{}); err != nil {
 		return err
 	}
-	s.served.Go(func() { live(from) })
+	s.served.Go(func() { sendHeartbeats(from) })
 	m, ok := s.methods[name]
 	if !ok {
-		return ending{status.Newf(codes.Unimplemented, "no stream is called %s here", name)}
+		return finalStatus{status.Newf(codes.Unimplemented, "unknown method %s", name)}
 	}
-	return ending{status.Convert(m.serve(m.service, served{stream{from}}))}
+	return finalStatus{status.Convert(m.serve(m.service, serverStream{stream{from}}))}
 }
 
-// Take is the credentials of the gRPC server that accepts the connections: those
-// that begin as ours do it never sees.
-func (s *Server) Take(c credentials.TransportCredentials) grpc.ServerOption {
-	return grpc.Creds(door{c, s})
+// WrapCredentials makes a gRPC server use c and hand its DRPC connections to s.
+func (s *Server) WrapCredentials(c credentials.TransportCredentials) grpc.ServerOption {
+	return grpc.Creds(protocolMux{c, s})
 }
 
-type door struct {
+type protocolMux struct {
 	credentials.TransportCredentials
 
 	server *Server
 }
 
-func (d door) Clone() credentials.TransportCredentials {
-	return door{d.TransportCredentials.Clone(), d.server}
+func (d protocolMux) Clone() credentials.TransportCredentials {
+	return protocolMux{d.TransportCredentials.Clone(), d.server}
 }
 
-// ServerHandshake reads how a connection begins once it is protected.
-func (d door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// ServerHandshake chooses the protocol by the first bytes after the TLS handshake.
+func (d protocolMux) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, info, err := d.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	beginning := make([]byte, len(drpcmigrate.DRPCHeader))
-	if _, err := io.ReadFull(c, beginning); err != nil {
+	prefix := make([]byte, len(drpcmigrate.DRPCHeader))
+	if _, err := io.ReadFull(c, prefix); err != nil {
 		return nil, nil, err
 	}
-	if string(beginning) != drpcmigrate.DRPCHeader {
-		return &begun{Conn: c, beginning: beginning}, info, nil
+	if string(prefix) != drpcmigrate.DRPCHeader {
+		return &peekedConn{Conn: c, prefix: prefix}, info, nil
 	}
-	if err := giveUpInTime(raw); err != nil {
+	if err := setUserTimeout(raw); err != nil {
 		return nil, nil, err
 	}
 	d.server.serve(c)
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-// serve has a connection served until it or the server is closed.
+// serve serves a connection in the background until it or the server is closed.
 func (s *Server) serve(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,18 +136,18 @@ func (s *Server) Close() {
 	s.served.Wait()
 }
 
-// begun is a connection of which something has been read.
-type begun struct {
+// peekedConn replays the bytes that ServerHandshake has read.
+type peekedConn struct {
 	net.Conn
 
-	beginning []byte
+	prefix []byte
 }
 
-func (b *begun) Read(to []byte) (int, error) {
-	if len(b.beginning) == 0 {
+func (b *peekedConn) Read(to []byte) (int, error) {
+	if len(b.prefix) == 0 {
 		return b.Conn.Read(to)
 	}
-	n := copy(to, b.beginning)
-	b.beginning = b.beginning[n:]
+	n := copy(to, b.prefix)
+	b.prefix = b.prefix[n:]
 	return n, nil
 }

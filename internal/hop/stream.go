@@ -31,12 +31,12 @@ func (s stream) SendMsg(m any) error {
 	return status.Error(codes.Unavailable, plain(err))
 }
 
-// served is the end of the process that was called.
-type served struct{ stream }
+// serverStream is the server's end.
+type serverStream struct{ stream }
 
-var _ grpc.ServerStream = served{}
+var _ grpc.ServerStream = serverStream{}
 
-func (s served) RecvMsg(m any) error {
+func (s serverStream) RecvMsg(m any) error {
 	err := s.MsgRecv(m, encoding{})
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
@@ -44,29 +44,29 @@ func (s served) RecvMsg(m any) error {
 	return status.Error(codes.Unavailable, plain(err))
 }
 
-// Headers and trailers are not carried: nothing of ours has any.
+// Headers and trailers are not carried: no service uses them.
 
-func (served) SetHeader(metadata.MD) error  { return nil }
-func (served) SendHeader(metadata.MD) error { return nil }
-func (served) SetTrailer(metadata.MD)       {}
+func (serverStream) SetHeader(metadata.MD) error  { return nil }
+func (serverStream) SendHeader(metadata.MD) error { return nil }
+func (serverStream) SetTrailer(metadata.MD)       {}
 
-// called is the end of the process that called. Its connection lives as long.
-type called struct {
+// clientStream is the caller's end. It owns its connection.
+type clientStream struct {
 	stream
 
 	ctx    context.Context
 	close  func()
-	latest letter // that was received
+	latest frame // that was received
 }
 
-var _ grpc.ClientStream = &called{}
+var _ grpc.ClientStream = &clientStream{}
 
 // Context is the one that the stream was opened with.
-func (c *called) Context() context.Context { return c.ctx }
+func (c *clientStream) Context() context.Context { return c.ctx }
 
-func (c *called) RecvMsg(m any) error {
+func (c *clientStream) RecvMsg(m any) error {
 	err := c.MsgRecv(m, &c.latest)
-	for err == nil && c.latest.sign {
+	for err == nil && c.latest.isHeartbeat {
 		err = c.MsgRecv(m, &c.latest)
 	}
 	if err == nil {
@@ -76,11 +76,11 @@ func (c *called) RecvMsg(m any) error {
 	if c.ctx.Err() != nil {
 		return status.FromContextError(c.ctx.Err()).Err()
 	}
-	if end := endOf(err); end.Code() != codes.OK {
+	if end := statusOf(err); end.Code() != codes.OK {
 		return end.Err()
 	}
 	return io.EOF
 }
 
-func (*called) Header() (metadata.MD, error) { return nil, nil }
-func (*called) Trailer() metadata.MD         { return nil }
+func (*clientStream) Header() (metadata.MD, error) { return nil, nil }
+func (*clientStream) Trailer() metadata.MD         { return nil }

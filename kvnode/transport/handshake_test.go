@@ -172,7 +172,7 @@ func TestAnImpostorIsNotSpokenTo(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	hops := hop.NewServer()
 	peerpb.RegisterPeersServer(hops, impostor{})
-	fake := grpc.NewServer(hops.Take(insecure.NewCredentials()))
+	fake := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
 	go fake.Serve(two.listener)
 	defer hops.Close()
 	defer fake.Stop()

@@ -239,7 +239,7 @@ func newNodeAt(t testing.TB, id ident.StoreID, address string, changes ...config
 
 // serve begins to answer.
 func (n *node) serve() *node {
-	n.server = grpc.NewServer(n.hops.Take(n.credentials))
+	n.server = grpc.NewServer(n.hops.WrapCredentials(n.credentials))
 	go n.server.Serve(n.listener)
 	return n
 }

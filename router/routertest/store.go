@@ -49,7 +49,7 @@ func (s *Store) Start() {
 	}
 	hops := hop.NewServer()
 	kvpb.RegisterShardsServer(hops, s)
-	server := grpc.NewServer(hops.Take(insecure.NewCredentials()))
+	server := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.server, s.hops = server, hops

@@ -65,7 +65,7 @@ func serveAllClients(t *testing.T, creds secured) string {
 		t.Fatal(err)
 	}
 	hops := hop.NewServer()
-	g := grpc.NewServer(hops.Take(creds))
+	g := grpc.NewServer(hops.WrapCredentials(creds))
 	healthpb.RegisterHealthServer(g, health.NewServer())
 	pdpb.RegisterDiscoveryServer(g, selfDiscovery{addr: l.Addr().String()})
 	go g.Serve(l)

@@ -132,7 +132,7 @@ func (r *rig) serve(n *node) {
 	r.must(err)
 	n.hops = hop.NewServer()
 	n.transport.Register(n.hops)
-	n.server = grpc.NewServer(n.hops.Take(insecure.NewCredentials()))
+	n.server = grpc.NewServer(n.hops.WrapCredentials(insecure.NewCredentials()))
 	go func() { _ = n.server.Serve(listener) }()
 	n.Start()
 	r.nodes[n.id] = n

@@ -1,0 +1,124 @@
+package hop
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"storj.io/drpc"
+)
+
+// A server sends a heartbeat when a stream opens and then periodically. After maxMissed
+// intervals of silence it counts as down, and has lost its leaderships. TCP cannot tell: the
+// kernel of a stopped process still accepts data.
+const (
+	heartbeatEvery = 250 * time.Millisecond
+	maxMissed      = 4
+)
+
+// errSilent ends a connection without heartbeats.
+var errSilent = errors.New(fmt.Sprint("no heartbeat for ", maxMissed*heartbeatEvery))
+
+// heartbeat is a message of one zero byte. No protobuf field has the number zero.
+type heartbeat struct{}
+
+var heartbeatBytes = []byte{0}
+
+func (heartbeat) Marshal(drpc.Message) ([]byte, error) { return heartbeatBytes, nil }
+
+func (heartbeat) Unmarshal(from []byte, _ drpc.Message) error {
+	if !slices.Equal(from, heartbeatBytes) {
+		return errors.New("the server speaks another protocol")
+	}
+	return nil
+}
+
+// frame decodes a message or a heartbeat.
+type frame struct {
+	encoding
+
+	isHeartbeat bool
+}
+
+func (l *frame) Unmarshal(from []byte, m drpc.Message) error {
+	if l.isHeartbeat = slices.Equal(from, heartbeatBytes); l.isHeartbeat {
+		return nil
+	}
+	return l.encoding.Unmarshal(from, m)
+}
+
+// sendHeartbeats runs until the stream ends.
+func sendHeartbeats(s drpc.Stream) {
+	tick := time.NewTicker(heartbeatEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-s.Context().Done():
+			return
+		}
+		if s.MsgSend(nil, heartbeat{}) != nil {
+			return
+		}
+	}
+}
+
+// watchedConn is a connection that expects heartbeats. It counts ticks, not time, so that a
+// process that was paused itself first reads what arrived meanwhile.
+type watchedConn struct {
+	net.Conn
+
+	missed atomic.Int32 // in the present Read, below zero outside of one
+}
+
+func (h *watchedConn) Read(to []byte) (int, error) {
+	h.missed.Store(0)
+	n, err := h.Conn.Read(to)
+	if h.missed.Swap(-1) > maxMissed {
+		return n, errSilent
+	}
+	return n, err
+}
+
+// watch interrupts a Read that takes too long.
+func (h *watchedConn) watch(until <-chan struct{}) {
+	tick := time.NewTicker(heartbeatEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-until:
+			return
+		}
+		missed := h.missed.Load()
+		if missed >= 0 && h.missed.CompareAndSwap(missed, missed+1) && missed == maxMissed {
+			_ = h.Conn.SetReadDeadline(time.Now()) // it fails if closed already
+			return
+		}
+	}
+}
+
+// userTimeout is how long data sent to a caller may stay unacknowledged. With the heartbeats
+// it detects callers that have vanished.
+const userTimeout = 3 * time.Second
+
+// setUserTimeout makes the kernel close the connection of such a caller.
+func setUserTimeout(c net.Conn) error {
+	tcp, ok := c.(*net.TCPConn)
+	if !ok { // in tests
+		return nil
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failed error
+	err = raw.Control(func(fd uintptr) {
+		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(userTimeout.Milliseconds()))
+	})
+	return errors.Join(err, failed)
+}
