@@ -9,35 +9,33 @@ import (
 )
 
 const (
-	// quiet is how long calls wait without a word before the other side is asked
-	// whether it lives.
-	quiet = time.Second
-	// aliveTimeout bounds its answer, which may come behind a great one on a slow
-	// line.
+	// probeAfter is how long calls wait in silence before a health check.
+	probeAfter = time.Second
+	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
 	aliveTimeout = 3 * time.Second
 )
 
-// ErrStill means that the other side does not say whether it lives.
-var ErrStill = errors.New("it stands still")
+// ErrStill means that the server failed a health check.
+var ErrStill = errors.New("the server is unresponsive")
 
-// alive asks the other side whether it lives, if that is for the stream to do.
+// alive runs the health check, if there is one.
 func (s *Stream) alive(ctx context.Context) error {
 	if s.config.Alive == nil {
 		return nil
 	}
-	return ask(ctx, s.config.Alive)
+	return probe(ctx, s.config.Alive)
 }
 
-func ask(ctx context.Context, alive func(context.Context) error) error {
+func probe(ctx context.Context, alive func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	return alive(ctx)
 }
 
-// Mind returns when the other side does not live any more, with ErrStill, or when
-// ctx ends. It is asked only while somebody waits and nothing is heard.
-func Mind(ctx context.Context, alive func(context.Context) error, heard *atomic.Bool, waits func() bool) error {
-	tick := time.NewTicker(quiet)
+// Mind checks the server's health while calls wait and nothing is received. It returns
+// ErrStill when a check fails, or the error of ctx.
+func Mind(ctx context.Context, alive func(context.Context) error, received *atomic.Bool, waits func() bool) error {
+	tick := time.NewTicker(probeAfter)
 	defer tick.Stop()
 	for {
 		select {
@@ -45,10 +43,10 @@ func Mind(ctx context.Context, alive func(context.Context) error, heard *atomic.
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if heard.Swap(false) || !waits() {
+		if received.Swap(false) || !waits() {
 			continue
 		}
-		if err := ask(ctx, alive); err != nil {
+		if err := probe(ctx, alive); err != nil {
 			return fmt.Errorf("%w: %w", ErrStill, plain(err))
 		}
 	}

@@ -14,14 +14,13 @@ import (
 // on one stream.
 const maxStreamBytes = 64 << 20
 
-// Bounds of a message of answers. One larger answer stands alone.
+// Limits of one message. A larger response is sent alone.
 const (
 	maxAnswerBytes = 4 << 20
 	maxAnswers     = 1024
 )
 
-// Answers holds the answers of one stream until they are sent, and the places
-// of the calls that have none yet.
+// Answers queues the responses of one stream and limits its calls in flight.
 //
 // Invariant: used counts the calls read whose answers were not sent, bytes
 // their sizes and those of their answers.
@@ -43,7 +42,7 @@ type Answers struct {
 
 type answer struct {
 	response *kvpb.Response
-	places   int // 1, or 0 for a farewell
+	slots    int // 1, or 0 for a GoAway
 	bytes    int // of the call and the answer
 }
 
@@ -58,8 +57,8 @@ func newAnswers(ctx context.Context, s *Serving) *Answers {
 	return a
 }
 
-// reserve takes places for the first of calls, waiting for one at least. It
-// returns how many, 0 if the stream ended meanwhile.
+// reserve takes slots for a prefix of calls, waiting for at least one. It returns how many, or
+// 0 if the stream has ended.
 func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -81,15 +80,14 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	return n
 }
 
-// Land adds the answer of a call, whose id it has, to the message that leaves
-// next. callBytes is the size that the call had when it was started. It never
-// waits.
+// Land queues a response, which carries its call's ID, and never blocks. callBytes is the size
+// that the call had when it was started.
 func (a *Answers) Land(callBytes int, response *kvpb.Response) {
 	a.push(answer{response, 1, response.SizeVT()}, callBytes)
 }
 
-func (a *Answers) farewell(name string) {
-	response := Farewell(name)
+func (a *Answers) goAway(name string) {
+	response := GoAway(name)
 	a.push(answer{response, 0, response.SizeVT()}, 0)
 }
 
@@ -175,7 +173,7 @@ func (a *Answers) release(sent []answer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range sent {
-		a.used -= sent[i].places
+		a.used -= sent[i].slots
 		a.bytes -= sent[i].bytes
 	}
 	a.room.Signal()

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Fate is what became of a call.
+// Fate is the outcome of a call.
 type Fate int
 
 const (
-	// Answered: Response holds what the other side said, its errors included.
+	// Answered: Response holds the server's response, which may be an error.
 	Answered Fate = iota + 1
 	// Unsent: the call never left this process.
 	Unsent
@@ -20,15 +20,14 @@ const (
 	Lost
 )
 
-// Owner is told what became of its call, exactly once, from a goroutine that
-// carries the calls of others: it must not wait.
+// Owner is notified exactly once when its call completes. Settled runs on a goroutine shared
+// by all calls and must not block.
 type Owner interface{ Settled(*Call) }
 
-// Call is one request on its way. A call is sent once; who tries again makes a
-// new one, for the old may still be in a message that is being written.
+// Call is one attempt of a request. A retry needs a new Call, because the old one may still be
+// in a message that is being written.
 type Call struct {
-	// Request has its target and what is asked set by the owner, its id and
-	// timeout by the stream.
+	// The stream sets the ID and timeout of Request, the owner all else.
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
@@ -48,7 +47,7 @@ type Call struct {
 	bytes    int
 }
 
-// memory is about what the call takes.
+// memory estimates the bytes that the call occupies.
 func (c *Call) memory() int { return c.bytes + 1<<10 }
 
 type stage int
@@ -56,30 +55,30 @@ type stage int
 const (
 	queued stage = iota
 	sent
-	settled
+	completed
 )
 
-// settle fixes the fate of a call that will get no answer.
-func (c *Call) settle(cause error) {
+// fail sets the outcome of a call that will get no response.
+func (c *Call) fail(cause error) {
 	c.Fate, c.Cause = Unsent, cause
 	if c.stage == sent {
 		c.Fate = Lost
 	}
-	c.stage = settled
+	c.stage = completed
 }
 
 var (
-	// ErrBusy: as many calls are in flight as may be.
+	// ErrBusy: the limit of calls in flight is reached.
 	ErrBusy = errors.New("too many calls in flight")
 	// ErrSlow: calls wait too long to be sent; this one would too.
 	ErrSlow = errors.New("calls wait too long to be sent")
-	// ErrTooLarge: no message has room for the call.
-	ErrTooLarge = errors.New("no message has room for the call")
+	// ErrTooLarge: the call does not fit into a message.
+	ErrTooLarge = errors.New("the call exceeds the maximum message size")
 	// ErrDeadline: the deadline of the call passed.
 	ErrDeadline = errors.New("the deadline passed")
 	// ErrClosed: Close was called on this side.
 	ErrClosed = errors.New("the stream is closed")
-	// ErrStopping: the other side takes no new calls because it stops.
+	// ErrStopping: the server is shutting down and accepts no new calls.
 	ErrStopping = errors.New("the other side is stopping")
 )
 
@@ -95,15 +94,15 @@ func (e *DownError) Error() string {
 
 func (e *DownError) Unwrap() error { return e.Cause }
 
-// farewell reports whether a message is the other side's notice that it stops.
-// Ids are given from 1, so no call's answer can be taken for it.
-func farewell(r *kvpb.Response) bool {
+// isGoAway reports whether r announces the server's shutdown. Call IDs start at 1, so no
+// call's response matches.
+func isGoAway(r *kvpb.Response) bool {
 	return r.Id == 0 && r.GetError().GetReason() == kvpb.Reason_REASON_SHUTTING_DOWN
 }
 
-// Farewell is that notice.
-func Farewell(who string) *kvpb.Response {
+// GoAway returns the notice that the named server is shutting down.
+func GoAway(name string) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Error{
-		Error: kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "%s is stopping: send no more on this stream", who),
+		Error: kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "%s is stopping: send no more on this stream", name),
 	}}
 }

@@ -18,7 +18,7 @@ import (
 // MaxMessageBytes is the bound of every message in the system.
 const MaxMessageBytes = 16 << 20
 
-// maxCallBytes leaves room for what a message puts around a call, and for its id.
+// maxCallBytes leaves room for a call's framing and ID.
 const maxCallBytes = MaxMessageBytes - 64
 
 // Wire is the stream that calls travel on: that of Shards.Serve or KV.Stream.
@@ -31,8 +31,8 @@ type Wire interface {
 type Config struct {
 	// Open makes a new wire that lives until ctx ends.
 	Open func(ctx context.Context) (Wire, error)
-	// Alive asks the other side whether it lives: before a wire is opened, and when
-	// calls wait and nothing comes. Nil: wires end by themselves when it does not.
+	// Alive checks the server's health before a wire is opened, and when calls get no response.
+	// Nil: the wire detects failures itself.
 	Alive func(ctx context.Context) error
 	// Conn, if not nil, is the connection that wires are opened on. When it is back
 	// from an outage a wire is opened at once.
@@ -55,7 +55,7 @@ type Config struct {
 	MaxBatchBytes int
 	// MaxBackoff bounds the pause between attempts to open a wire. Default 500 ms.
 	MaxBackoff time.Duration
-	// Sent is told the number of calls in each message. It may be nil.
+	// Sent, if not nil, receives the number of calls in each message.
 	Sent func(calls int)
 	// Log receives the cause of each outage once.
 	Log *slog.Logger
@@ -96,21 +96,19 @@ func (c Config) validate() error {
 	return nil
 }
 
-// MaxRedial bounds the pause between attempts to connect: so long may the other
-// side have been back before it is noticed, and it may lead shards by then.
+// MaxRedial bounds the reconnect backoff, and so how late a restarted server is noticed. It
+// may lead shards by then.
 const MaxRedial = 200 * time.Millisecond
 
-// Flow-control windows: what may be on its way to a reader that has not taken it,
-// for one stream and for a connection. They are fixed, for gRPC finds out by
-// itself what they should be with a ping behind nearly every message.
+// Flow-control windows of a stream and a connection. They are static, because gRPC's dynamic
+// sizing sends a ping after nearly every message.
 const (
 	streamWindow     = 1 << 20
 	connectionWindow = 4 << 20
 )
 
-// DialOptions are what clients of a router use: the fast codec, quick reconnecting, and
-// pings that find a peer that vanished without a word. The server must permit
-// pings every 5 s.
+// DialOptions are for clients of a router: the fast codec, quick reconnects and keepalive
+// pings. The server must permit pings every 5 s.
 func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 	return []grpc.DialOption{
 		vtcodec.DialOption(),

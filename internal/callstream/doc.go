@@ -1,17 +1,13 @@
 // Package callstream carries many calls over one long-lived stream: the
 // hop from a router to a store, and from a client to a router.
 //
-// A unary gRPC call costs 33 us on each side; in a message of 32 it costs 2.6.
-// So calls are never sent one by one: while one message is being written the
-// next one fills, and a lone call leaves at once. Nobody waits for a timer.
+// A unary gRPC call costs 33 us on each side, one in a batch of 32 costs 2.6. The next batch
+// fills while one is written, and a lone call leaves at once, without a timer.
 //
-// Every call is settled exactly once, with one of three fates: Answered, Unsent
-// (it never left this process, so it surely had no effect) or Lost (it may have
-// left, and no answer came). What to make of a fate, and whether to try again,
-// is the owner's business; the stream itself never sends a call twice.
+// Every call completes exactly once: Answered, Unsent (it had no effect) or Lost (its outcome
+// is unknown). The owner decides about retries; the stream never resends.
 //
-// Goroutines: run owns the connection and reads, one writer per connection
-// sends, and one asks whether the other side lives if the wire does not find out
-// by itself. All end with Close. Everything is bounded: calls in flight, their
-// bytes, and the calls and bytes of one message.
+// Limits and gRPC options are in config.go, queueing and deadlines in stream.go, connecting
+// and batching in run.go, health checks in alive.go, the server side in serve.go and
+// answers.go. A Stream runs a reader, a writer and an optional health checker until Close.
 package callstream

@@ -27,11 +27,11 @@ func (s *Stream) run(ctx context.Context) {
 	pause.MaxInterval = s.config.MaxBackoff
 	var since time.Time // of the present outage, zero if there is none
 	for ctx.Err() == nil {
-		heard, err := s.connect(ctx, since.IsZero())
+		received, err := s.connect(ctx, since.IsZero())
 		if ctx.Err() != nil {
 			return
 		}
-		if heard {
+		if received {
 			pause.Reset()
 			since = time.Time{}
 		}
@@ -40,13 +40,13 @@ func (s *Stream) run(ctx context.Context) {
 			s.config.Log.Warn("no connection, retrying", "cause", err)
 		}
 		s.fail(err, &DownError{Since: since, Cause: err})
-		s.rest(ctx, pause.NextBackOff())
+		s.waitToRetry(ctx, pause.NextBackOff())
 	}
 }
 
-// connect serves one wire until it breaks. heard is true if anything came in:
-// only then is the other side known to be well.
-func (s *Stream) connect(ctx context.Context, first bool) (heard bool, err error) {
+// connect serves one wire until it breaks. received reports whether any message arrived, the
+// only proof that the server was healthy.
+func (s *Stream) connect(ctx context.Context, first bool) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	wire, err := s.open(ctx, first)
@@ -54,26 +54,26 @@ func (s *Stream) connect(ctx context.Context, first bool) (heard bool, err error
 		return false, plain(err)
 	}
 	s.mu.Lock()
-	s.refuses, s.connected = nil, true
+	s.refusal, s.connected = nil, true
 	for _, c := range s.queue {
-		c.queuedAt = time.Now() // what it waited for is there
+		c.queuedAt = time.Now() // time spent connecting is not queue delay
 	}
 	s.mu.Unlock()
 
 	var others sync.WaitGroup
 	others.Go(func() {
 		if err := s.write(ctx, wire); !errors.Is(err, io.EOF) {
-			cancel(err) // gRPC says io.EOF when the reason is for Recv to tell
+			cancel(err) // after io.EOF, Recv returns the cause
 		}
 	})
 	if s.config.Alive != nil {
 		waits := func() bool { return s.Inflight() > 0 }
-		others.Go(func() { cancel(Mind(ctx, s.config.Alive, &s.heard, waits)) })
+		others.Go(func() { cancel(Mind(ctx, s.config.Alive, &s.received, waits)) })
 	}
-	heard, err = s.read(ctx, wire)
+	received, err = s.read(ctx, wire)
 	cancel(nil)
 	others.Wait() // after it, no call is in a message that is being written
-	return heard, err
+	return received, err
 }
 
 var errConnecting = errors.New("still connecting")
@@ -99,7 +99,7 @@ func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
 	return s.config.Open(ctx)
 }
 
-func (s *Stream) read(ctx context.Context, wire Wire) (heard bool, err error) {
+func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error) {
 	var calls []*Call
 	for {
 		message, err := wire.Recv()
@@ -107,18 +107,17 @@ func (s *Stream) read(ctx context.Context, wire Wire) (heard bool, err error) {
 			err = context.Cause(ctx)
 		}
 		if err != nil {
-			return heard, fmt.Errorf("the stream broke: %w", plain(err))
+			return received, fmt.Errorf("the stream broke: %w", plain(err))
 		}
-		heard = true
-		s.heard.Store(true)
+		received = true
+		s.received.Store(true)
 		calls = s.match(message, calls[:0])
-		tell(calls)
+		notifyOwners(calls)
 		clear(calls)
 	}
 }
 
-// match finds the calls that a message answers. An answer to a call that was
-// settled meanwhile is dropped.
+// match finds the calls that a message answers, and ignores late responses.
 func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,27 +126,27 @@ func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 		switch {
 		case ok:
 			s.forget(c)
-			c.stage, c.Fate, c.Response = settled, Answered, response
+			c.stage, c.Fate, c.Response = completed, Answered, response
 			calls = append(calls, c)
-		case farewell(response):
-			s.refuses = ErrStopping
-			calls = s.turnBack(calls)
+		case isGoAway(response):
+			s.refusal = ErrStopping
+			calls = s.failQueued(calls)
 		}
 	}
 	return calls
 }
 
-// turnBack settles the calls that have not been sent. The lock is held.
-func (s *Stream) turnBack(calls []*Call) []*Call {
+// failQueued fails the calls that have not been sent. The lock is held.
+func (s *Stream) failQueued(calls []*Call) []*Call {
 	for _, c := range s.queue {
 		if c.stage == queued {
 			s.forget(c)
-			c.settle(ErrStopping)
+			c.fail(ErrStopping)
 			calls = append(calls, c)
 		}
 	}
 	clear(s.queue)
-	s.queue, s.idle = s.queue[:0], 0
+	s.queue, s.deadBytes = s.queue[:0], 0
 	return calls
 }
 
@@ -160,11 +159,10 @@ func (s *Stream) write(ctx context.Context, wire Wire) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		// Let those who are ready to call do so before the queue is drained: this
-		// one yield makes messages of 16 where there would be messages of one, and
-		// costs a lone call nothing.
+		// Let runnable callers queue first. This one yield raises batches from 1 call to 16 and costs
+		// a lone call nothing.
 		runtime.Gosched()
-		for s.take(&message) {
+		for s.nextBatch(&message) {
 			if err := wire.Send(&message); err != nil {
 				return err
 			}
@@ -174,16 +172,16 @@ func (s *Stream) write(ctx context.Context, wire Wire) error {
 	}
 }
 
-// take moves calls from the queue into the message. From here on they may have
-// been sent, whatever becomes of the write.
-func (s *Stream) take(message *kvpb.Requests) bool {
+// nextBatch moves calls from the queue into the message. From here on they count as sent, even
+// if the write fails.
+func (s *Stream) nextBatch(message *kvpb.Requests) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	message.Requests = message.Requests[:0]
 	size, taken, now := 0, 0, time.Now()
 	for _, c := range s.queue {
 		if c.stage != queued {
-			s.idle -= c.memory()
+			s.deadBytes -= c.memory()
 		} else {
 			full := len(message.Requests) == s.config.MaxBatch || size+c.bytes > s.config.MaxBatchBytes
 			if full && len(message.Requests) > 0 {
@@ -201,7 +199,7 @@ func (s *Stream) take(message *kvpb.Requests) bool {
 	return len(message.Requests) > 0
 }
 
-// plain strips the error of gRPC's wrapping, which says nothing to a person.
+// plain removes gRPC's "rpc error: code = ..." prefix.
 func plain(err error) error {
 	if st, ok := status.FromError(err); ok {
 		return errors.New(st.Message())
@@ -209,9 +207,9 @@ func plain(err error) error {
 	return err
 }
 
-// rest pauses before the next attempt, no longer than until the connection is
-// back. If it never was away, the cause lies elsewhere and may take its time.
-func (s *Stream) rest(ctx context.Context, d time.Duration) {
+// waitToRetry waits for d, or until a lost connection is back. If the connection was never
+// lost, it waits the whole time.
+func (s *Stream) waitToRetry(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	conn := s.config.Conn

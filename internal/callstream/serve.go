@@ -11,14 +11,13 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// linger is how long a stopping server goes on refusing what its caller sent
-// before it heard the farewell.
+// linger is how long a stopping server still refuses calls that crossed its GoAway.
 const linger = 100 * time.Millisecond
 
 // Serving is the other end of a Stream: it reads calls and writes answers, in
 // any order, as many per message as are ready.
 type Serving struct {
-	// Name is who says farewell, such as "store 3".
+	// Name identifies the server in its GoAway, such as "store 3".
 	Name string
 	// MaxInflight bounds the calls of one stream whose answers were not sent.
 	MaxInflight int
@@ -28,8 +27,7 @@ type Serving struct {
 	Cost   func(*kvpb.Response) int
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
-	// Start takes the calls of a message, or a part of one. It must not wait,
-	// and each call's answer is landed once.
+	// Start begins a batch of calls without blocking. Each needs exactly one Land.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
 }
 
@@ -57,7 +55,7 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 			}
 		case <-stopping:
 			stopping = nil
-			answers.farewell(s.Name)
+			answers.goAway(s.Name)
 			quiet = time.After(linger)
 		case <-quiet:
 			if answers.idle() {

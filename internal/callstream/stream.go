@@ -8,30 +8,27 @@ import (
 	"time"
 )
 
-// Stream sends calls to one place. It is safe for concurrent use.
+// Stream sends calls to one server. It is safe for concurrent use.
 type Stream struct {
 	config Config
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when run returns
 	// wake tells the writer that the queue is not empty.
 	wake chan struct{}
-	// heard says that something came since mind last looked.
-	heard atomic.Bool
+	// received is set by each message and cleared by Mind.
+	received atomic.Bool
 
 	mu sync.Mutex
-	// refuses is why no call is taken at the moment: a *DownError, ErrStopping or
-	// ErrClosed. It is nil while connected, and while connecting for the first
-	// time: then calls queue, for an answer is near.
-	refuses error
+	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while
+	// connected, and during the first attempt to connect, when calls queue.
+	refusal error
 	// connected says that a wire is there to send on.
 	connected bool
-	// queue holds the calls that wait for the next message, oldest first. Some
-	// may be settled already; the writer skips them. Invariant: idle is the memory
-	// of those.
-	queue []*Call
-	idle  int
-	// pending holds every call that is not settled, by id. Invariant: bytes is
-	// the sum of their sizes.
+	// queue holds the calls that wait for the next message, oldest first. The writer skips
+	// completed ones. Invariant: deadBytes is their memory.
+	queue     []*Call
+	deadBytes int
+	// pending holds every incomplete call by ID. Invariant: bytes is their total size.
 	pending map[uint64]*Call
 	bytes   int
 	lastID  uint64
@@ -60,8 +57,8 @@ func New(c Config) (*Stream, error) {
 	return s, nil
 }
 
-// Send queues a call and never waits. If it returns an error the call was not
-// taken, surely had no effect and is not settled; else it will be.
+// Send queues a call and never blocks. After an error the call had no effect and its owner is
+// not notified.
 func (s *Stream) Send(c *Call) error {
 	c.queuedAt = time.Now()
 	left := c.Deadline.Sub(c.queuedAt)
@@ -71,7 +68,7 @@ func (s *Stream) Send(c *Call) error {
 	c.Request.TimeoutMs = timeout(left)
 	c.bytes = c.Request.SizeVT()
 	if c.bytes > maxCallBytes {
-		return ErrTooLarge // to try would end the wire, and with it the calls of others
+		return ErrTooLarge // sending it would break the wire for all calls
 	}
 
 	s.mu.Lock()
@@ -92,17 +89,16 @@ func (s *Stream) Send(c *Call) error {
 	return nil
 }
 
-// timeout is what the other side is told: a little less than what is left, so
-// that its answer, which says what the call did, arrives before this side gives
-// up and can only say that it does not know.
+// timeout is a little less than the time left, so that the server's response arrives before
+// the deadline makes the outcome unknown.
 func timeout(left time.Duration) uint32 {
 	left -= min(left/10, 50*time.Millisecond)
 	return uint32(max(1, left.Milliseconds()))
 }
 
 func (s *Stream) admit(c *Call) error {
-	if s.refuses != nil {
-		return s.refuses
+	if s.refusal != nil {
+		return s.refusal
 	}
 	if len(s.pending) >= s.config.MaxInflight {
 		return ErrBusy
@@ -117,42 +113,41 @@ func (s *Stream) admit(c *Call) error {
 	return nil
 }
 
-// slow reports whether the oldest call in the queue has waited too long: then
-// the other side, or this process, does not keep up, and a queue that grows
-// would make all calls late and none of them done. The lock is held.
+// slow reports whether the oldest queued call has waited too long. One side is then
+// overloaded, and a longer queue would only make all calls late. The lock is held.
 func (s *Stream) slow(now time.Time) bool {
 	bound := s.config.MaxQueueDelay
 	return bound > 0 && s.connected && len(s.queue) > 0 && now.Sub(s.queue[0].queuedAt) > bound
 }
 
-// Abandon settles a call whose owner waits no longer, without telling the
-// owner. It is false if the call was settled already, or is about to be.
+// Abandon fails a call without notifying its owner. It returns false if the call has completed
+// or is about to.
 func (s *Stream) Abandon(c *Call, cause error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.stage == settled || s.pending[c.Request.Id] != c {
+	if c.stage == completed || s.pending[c.Request.Id] != c {
 		return false
 	}
 	s.drop(c, cause)
-	s.tidy()
+	s.compactQueue()
 	return true
 }
 
-// Err says why calls are not taken at the moment; nil if they are.
+// Err returns why calls are refused at the moment, or nil.
 func (s *Stream) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.refuses
+	return s.refusal
 }
 
-// Inflight is the number of calls that are not settled.
+// Inflight returns the number of incomplete calls.
 func (s *Stream) Inflight() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.pending)
 }
 
-// Close settles every call and waits for the goroutines to end.
+// Close fails all pending calls and waits for the goroutines to end.
 func (s *Stream) Close() {
 	s.cancel()
 	<-s.ended
@@ -164,42 +159,41 @@ func (s *Stream) forget(c *Call) {
 	s.bytes -= c.bytes
 }
 
-// drop settles a call that will get no answer. The lock is held.
+// drop fails and removes a pending call. The lock is held.
 func (s *Stream) drop(c *Call, cause error) {
 	s.forget(c)
 	if c.stage == queued {
-		s.idle += c.memory()
+		s.deadBytes += c.memory()
 	}
-	c.settle(cause)
+	c.fail(cause)
 }
 
-// tidy takes calls that are settled out of the queue when they hold much: the
-// writer may stand for long, and as many as like may come and go meanwhile. The
-// lock is held.
-func (s *Stream) tidy() {
-	if s.idle > s.config.MaxInflightBytes/4 {
+// compactQueue removes completed calls when they hold much memory: any number of calls can
+// expire while the writer is blocked. The lock is held.
+func (s *Stream) compactQueue() {
+	if s.deadBytes > s.config.MaxInflightBytes/4 {
 		s.queue = slices.DeleteFunc(s.queue, func(c *Call) bool { return c.stage != queued })
-		s.idle = 0
+		s.deadBytes = 0
 	}
 }
 
-// fail settles every pending call with the cause, and refuses further ones.
-func (s *Stream) fail(cause, refuses error) {
+// fail fails every pending call with the cause, and refuses further ones.
+func (s *Stream) fail(cause, refusal error) {
 	s.mu.Lock()
-	s.refuses, s.connected = refuses, false
+	s.refusal, s.connected = refusal, false
 	calls := make([]*Call, 0, len(s.pending))
 	for _, c := range s.pending {
-		c.settle(cause)
+		c.fail(cause)
 		calls = append(calls, c)
 	}
 	clear(s.pending)
 	clear(s.queue)
-	s.queue, s.bytes, s.idle = s.queue[:0], 0, 0
+	s.queue, s.bytes, s.deadBytes = s.queue[:0], 0, 0
 	s.mu.Unlock()
-	tell(calls)
+	notifyOwners(calls)
 }
 
-func tell(calls []*Call) {
+func notifyOwners(calls []*Call) {
 	for _, c := range calls {
 		c.Owner.Settled(c)
 	}
@@ -219,7 +213,7 @@ func (s *Stream) sweepBy(deadline time.Time) {
 	s.sweeper.Reset(max(minSweepGap, time.Until(deadline)))
 }
 
-// sweep settles the calls whose deadline passed.
+// sweep fails the calls whose deadline has passed.
 func (s *Stream) sweep() {
 	now, next := time.Now(), time.Time{}
 	var late []*Call
@@ -233,11 +227,11 @@ func (s *Stream) sweep() {
 			next = c.Deadline
 		}
 	}
-	s.tidy()
+	s.compactQueue()
 	s.sweepAt = time.Time{}
 	if !next.IsZero() {
 		s.sweepBy(next)
 	}
 	s.mu.Unlock()
-	tell(late)
+	notifyOwners(late)
 }

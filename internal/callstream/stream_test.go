@@ -51,7 +51,7 @@ func TestCallsShareMessages(t *testing.T) {
 		messages = append(messages, n)
 	}})
 	wire := far.accept(t)
-	// The wire takes nothing yet, so the first message blocks whoever writes it.
+	// The wire accepts nothing yet, so the first message blocks the writer.
 	send(t, s, "k0")
 	for i := range 25 {
 		send(t, s, fmt.Sprint("k", i+1))
@@ -94,7 +94,7 @@ func TestABrokenWireTellsSentFromUnsent(t *testing.T) {
 
 // After a loss nothing is taken until there is a connection again: the caller
 // may know a better place to ask.
-func TestUnreachableIsSaidAtOnceAndHeals(t *testing.T) {
+func TestCallsFailFastUntilReconnected(t *testing.T) {
 	far := newFar()
 	far.refuse(errors.New("connection refused"))
 	s := start(t, callstream.Config{Open: far.open, MaxBackoff: 10 * time.Millisecond})
@@ -117,8 +117,7 @@ func TestUnreachableIsSaidAtOnceAndHeals(t *testing.T) {
 	late.wait(t)
 }
 
-// In virtual time, for whoever stands still for 30 ms of the real one sends
-// nothing before the deadline.
+// In virtual time: a real pause of 30 ms would miss the deadline before anything is sent.
 func TestDeadlines(t *testing.T) { synctest.Test(t, deadlinesHold) }
 
 func deadlinesHold(t *testing.T) {
@@ -151,11 +150,10 @@ func deadlinesHold(t *testing.T) {
 	}
 }
 
-// The other side stands still while its system takes all that is sent. Calls
-// may take as long as they like until then.
-func TestWhoStandsStillIsLeft(t *testing.T) { synctest.Test(t, leftWhenStill) }
+// The server hangs while its kernel accepts all data. Until then calls may take any time.
+func TestAnUnresponsiveServerIsDropped(t *testing.T) { synctest.Test(t, dropsUnresponsiveServer) }
 
-func leftWhenStill(t *testing.T) {
+func dropsUnresponsiveServer(t *testing.T) {
 	far := newFar()
 	var still atomic.Bool
 	s := start(t, callstream.Config{Open: far.open, Alive: func(ctx context.Context) error {
@@ -173,12 +171,12 @@ func leftWhenStill(t *testing.T) {
 	}
 	still.Store(true)
 	slow.wait(t)
-	if slow.Fate != callstream.Lost || !strings.Contains(slow.Cause.Error(), "stands still") {
+	if slow.Fate != callstream.Lost || !strings.Contains(slow.Cause.Error(), "unresponsive") {
 		t.Errorf("fate %v, because %v", slow.Fate, slow.Cause)
 	}
 	time.Sleep(time.Minute) // of virtual time
 	if len(far.wires) > 0 || s.Err() == nil {
-		t.Errorf("%d connections to who stands still", len(far.wires))
+		t.Errorf("%d connections to an unresponsive server", len(far.wires))
 	}
 	still.Store(false)
 	far.accept(t)
@@ -201,7 +199,7 @@ func TestInflightIsBounded(t *testing.T) {
 }
 
 // While the wire takes nothing, calls that were given up do not pile up.
-func TestCallsThatWereGivenUpTakeNoMemory(t *testing.T) {
+func TestAbandonedCallsAreFreed(t *testing.T) {
 	far := newFar()
 	s := start(t, callstream.Config{Open: far.open})
 	wire := far.accept(t)
@@ -209,7 +207,7 @@ func TestCallsThatWereGivenUpTakeNoMemory(t *testing.T) {
 	wire.awaitWriter(t)
 	for range 200 {
 		if c := send(t, s, strings.Repeat("k", 1<<20)); !s.Abandon(&c.Call, context.Canceled) {
-			t.Fatal("a call that nobody took is settled")
+			t.Fatal("an unsent call has completed")
 		}
 	}
 	var m runtime.MemStats
@@ -238,8 +236,8 @@ func TestInflightBytesAreBounded(t *testing.T) {
 	wire.receive(t, 1)
 }
 
-// Farewell turns back what was not sent, and answers to the rest still come.
-func TestFarewell(t *testing.T) {
+// A GoAway fails unsent calls; the others still get their responses.
+func TestGoAwayFailsOnlyUnsentCalls(t *testing.T) {
 	far := newFar()
 	s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
 	wire := far.accept(t)
@@ -248,7 +246,7 @@ func TestFarewell(t *testing.T) {
 	two := send(t, s, "two")
 	wire.awaitWriter(t)
 	three := send(t, s, "three")
-	wire.say(callstream.Farewell("store 1"))
+	wire.say(callstream.GoAway("store 1"))
 	three.wait(t)
 	if three.Fate != callstream.Unsent || !errors.Is(s.Err(), callstream.ErrStopping) {
 		t.Fatalf("fate %v, stream %v", three.Fate, s.Err())

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// far is the other side, played by the test.
-type far struct {
+// fakeServer is the other side, played by the test.
+type fakeServer struct {
 	wires chan *wire
 	seen  sync.Map // keys that arrived
 
@@ -21,15 +21,15 @@ type far struct {
 	refusal error
 }
 
-func newFar() *far { return &far{wires: make(chan *wire, 64)} }
+func newFar() *fakeServer { return &fakeServer{wires: make(chan *wire, 64)} }
 
-func (f *far) refuse(err error) {
+func (f *fakeServer) refuse(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refusal = err
 }
 
-func (f *far) open(ctx context.Context) (callstream.Wire, error) {
+func (f *fakeServer) open(ctx context.Context) (callstream.Wire, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refusal != nil {
@@ -40,22 +40,22 @@ func (f *far) open(ctx context.Context) (callstream.Wire, error) {
 	return w, nil
 }
 
-func (f *far) acceptNow() *wire { return <-f.wires }
+func (f *fakeServer) acceptNow() *wire { return <-f.wires }
 
-func (f *far) accept(t *testing.T) *wire {
+func (f *fakeServer) accept(t *testing.T) *wire {
 	t.Helper()
 	select {
 	case w := <-f.wires:
 		return w
 	case <-time.After(5 * time.Second):
-		t.Fatal("nobody connected")
+		t.Fatal("no connection arrived")
 		return nil
 	}
 }
 
 // wire takes a message only when the test asks for one.
 type wire struct {
-	far     *far
+	far     *fakeServer
 	ctx     context.Context
 	out     chan []*kvpb.Request
 	in      chan *kvpb.Responses

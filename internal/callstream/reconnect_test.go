@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// listens takes streams and says nothing on them.
-type listens struct {
+// silentServer accepts streams and never responds.
+type silentServer struct {
 	kvpb.UnimplementedKVServer
 }
 
-func (listens) Stream(s grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
+func (silentServer) Stream(s grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	<-s.Context().Done()
 	return s.Context().Err()
 }
@@ -35,7 +35,7 @@ func backAtOnce(t *testing.T) {
 	var up atomic.Bool
 	l := bufconn.Listen(1 << 16)
 	server := grpc.NewServer(callstream.ServerOptions()...)
-	kvpb.RegisterKVServer(server, listens{})
+	kvpb.RegisterKVServer(server, silentServer{})
 	go func() { _ = server.Serve(l) }() // ends with Stop
 	defer server.Stop()
 	conn, err := grpc.NewClient("passthrough:///far", append(callstream.DialOptions(insecure.NewCredentials()),
@@ -60,7 +60,7 @@ func backAtOnce(t *testing.T) {
 	defer s.Close()
 	time.Sleep(10 * time.Minute) // of virtual time, in which nothing else happens
 	if s.Err() == nil {
-		t.Fatal("it is connected to nobody")
+		t.Fatal("connected although the server is down")
 	}
 	up.Store(true)
 	time.Sleep(time.Second) // of virtual time: more than a pause of gRPC
