@@ -7,23 +7,22 @@ import (
 	"time"
 )
 
-// Crowd is a listener that takes only so many connections at once. A few more
-// are taken to be told so, in the words of their protocol, and are known by
-// their address: see Surplus. They take nobody's place, and are closed soon;
-// beyond them a connection is closed at once.
+// Crowd is a listener with a connection limit. It accepts a few more for a short time, so that
+// the server can send them an error (see Surplus). These do not count against the limit.
+// Further connections are closed at once.
 type Crowd struct {
 	net.Listener
 
-	max             int64
-	inside, surplus atomic.Int64
-	turned          atomic.Int64
+	max               int64
+	admitted, surplus atomic.Int64
+	rejected          atomic.Int64
 }
 
 const (
-	// porch is how many connections are told at once that there are too many.
-	porch = 64
-	// told is how long that may take.
-	told = 2 * time.Second
+	// maxSurplus bounds the connections above the limit.
+	maxSurplus = 64
+	// surplusTimeout is how long each stays open.
+	surplusTimeout = 2 * time.Second
 )
 
 // Limit bounds the connections of a listener.
@@ -31,73 +30,72 @@ func Limit(l net.Listener, connections int) *Crowd {
 	return &Crowd{Listener: l, max: int64(connections)}
 }
 
-// Open is how many connections there are; TurnedAway how many were one too many.
-func (c *Crowd) Open() int64       { return c.inside.Load() + c.surplus.Load() }
-func (c *Crowd) TurnedAway() int64 { return c.turned.Load() }
+// Open counts the open connections, TurnedAway all that exceeded the limit.
+func (c *Crowd) Open() int64       { return c.admitted.Load() + c.surplus.Load() }
+func (c *Crowd) TurnedAway() int64 { return c.rejected.Load() }
 
-// Accept returns the next connection. One that is surplus must be told so.
+// Accept returns the next connection. The caller must refuse a Surplus one.
 func (c *Crowd) Accept() (net.Conn, error) {
 	for {
 		nc, err := c.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if enter(&c.inside, c.max) {
-			return &guest{Conn: nc, among: &c.inside}, nil
+		if tryIncrement(&c.admitted, c.max) {
+			return &countedConn{Conn: nc, count: &c.admitted}, nil
 		}
-		c.turned.Add(1)
-		if enter(&c.surplus, porch) {
-			g := &guest{Conn: nc, among: &c.surplus, surplus: true}
-			g.farewell = time.AfterFunc(told, func() { _ = g.Close() })
+		c.rejected.Add(1)
+		if tryIncrement(&c.surplus, maxSurplus) {
+			g := &countedConn{Conn: nc, count: &c.surplus, surplus: true}
+			g.closeTimer = time.AfterFunc(surplusTimeout, func() { _ = g.Close() })
 			return g, nil
 		}
 		_ = nc.Close()
 	}
 }
 
-// enter counts one more among so many, if there is room.
-func enter(among *atomic.Int64, most int64) bool {
-	if among.Add(1) <= most {
+// tryIncrement adds one to count unless that exceeds the limit.
+func tryIncrement(count *atomic.Int64, limit int64) bool {
+	if count.Add(1) <= limit {
 		return true
 	}
-	among.Add(-1)
+	count.Add(-1)
 	return false
 }
 
-// guest is a connection that is counted.
-type guest struct {
+// countedConn is a connection of a Crowd.
+type countedConn struct {
 	net.Conn
 
-	among    *atomic.Int64 // those that it is counted with
-	surplus  bool
-	farewell *time.Timer // of one that is surplus
-	left     sync.Once
+	count      *atomic.Int64 // the counter that includes it
+	surplus    bool
+	closeTimer *time.Timer // of one that is surplus
+	closeOnce  sync.Once
 }
 
-// Close gives its place to another.
-func (g *guest) Close() error {
-	g.left.Do(func() {
-		g.among.Add(-1)
-		if g.farewell != nil {
-			g.farewell.Stop()
+// Close frees the connection's slot.
+func (g *countedConn) Close() error {
+	g.closeOnce.Do(func() {
+		g.count.Add(-1)
+		if g.closeTimer != nil {
+			g.closeTimer.Stop()
 		}
 	})
 	return g.Conn.Close()
 }
 
-// CloseWrite ends what is sent, as servers do before they close a connection on
-// which more may come than they want: closed at once it would be reset, and what
-// was sent last be lost.
-func (g *guest) CloseWrite() error {
+// CloseWrite half-closes the connection. A full close with unread input would reset it, and
+// the client could lose the last response.
+func (g *countedConn) CloseWrite() error {
 	if c, ok := g.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}
 	return nil
 }
 
-// RemoteAddr tells who is surplus: it is what every server passes on of a
-// connection, whatever encryption it wraps it in.
-func (g *guest) RemoteAddr() net.Addr {
+// RemoteAddr marks a surplus connection. The address is the one property that every server
+// passes on, also through TLS.
+func (g *countedConn) RemoteAddr() net.Addr {
 	if g.surplus {
 		return surplus{g.Conn.RemoteAddr()}
 	}

@@ -37,7 +37,7 @@ func TestOneConnectionTooManyIsKnown(t *testing.T) {
 	if !listen.Surplus(third.RemoteAddr()) || crowd.Open() != 3 || crowd.TurnedAway() != 1 {
 		t.Errorf("the third of two: %v, %d open, %d turned away", third.RemoteAddr(), crowd.Open(), crowd.TurnedAway())
 	}
-	// Those who come again and again do not keep a place from being taken.
+	// Surplus connections do not block a freed slot.
 	first.Close()
 	first.Close() // counts once
 	if listen.Surplus(accept().RemoteAddr()) || crowd.Open() != 3 {
@@ -48,8 +48,8 @@ func TestOneConnectionTooManyIsKnown(t *testing.T) {
 	}
 }
 
-// However many come, few are told: the others are closed at once.
-func TestACrowdIsNotToldOneByOne(t *testing.T) {
+// Only a few surplus connections get an error; the others are closed at once.
+func TestSurplusConnectionsAreBounded(t *testing.T) {
 	l, err := listen.TCP("127.0.0.1:0", "addr")
 	if err != nil {
 		t.Fatal(err)

@@ -1,8 +1,7 @@
-// Package listen opens TCP listeners whose errors tell a person what to do.
+// Package listen opens TCP listeners whose errors name cause and remedy.
 //
-// A port is the first thing that goes wrong on somebody's laptop, so the error
-// names the port, the process that holds it if this user may see it, and the
-// flag that chooses another. Playgrounds and tests find free ports here.
+// An error names the port, the process that holds it (holder.go) and the flag to change.
+// limit.go limits connections; ports.go finds free ports for playgrounds and tests.
 package listen
 
 import (
@@ -32,23 +31,22 @@ func Check(addr, flag string) error {
 	return l.Close()
 }
 
-// Told checks the address at which others are told to call: told, or addr if that
-// is empty. One that stands for every address of a machine would lead each of
-// them to itself.
-func Told(addr, told string) error {
-	own := told == ""
+// Told checks the advertised address, or addr if there is none. It refuses a wildcard, with
+// which each peer would connect to itself.
+func Told(addr, advertised string) error {
+	own := advertised == ""
 	if own {
-		told = addr
+		advertised = addr
 	}
-	host, _, err := net.SplitHostPort(told)
+	host, _, err := net.SplitHostPort(advertised)
 	switch {
 	case err != nil && own:
 		return nil // listening will name the flag
 	case err != nil:
-		return fmt.Errorf("others are told to call %s: say with --advertise-addr, as host:port, where they reach this process: %w", told, err)
+		return fmt.Errorf("cannot advertise %s: set --advertise-addr to the host:port at which peers reach this process: %w", advertised, err)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("others are told to call %s, which leads each machine to itself: say with --advertise-addr where they reach this one", told)
+		return fmt.Errorf("cannot advertise the wildcard address %s: set --advertise-addr to the host:port at which peers reach this process", advertised)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func TestABadAddressNamesTheFlag(t *testing.T) {
 
 func TestFreePortsAreDistinctAndFree(t *testing.T) {
 	var ports []int
-	for range 50 { // nobody listens on those that were given before
+	for range 50 { // the ports returned earlier are still unused
 		more, err := listen.FreePorts(50)
 		if err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func TestFreePortsAreDistinctAndFree(t *testing.T) {
 	}
 }
 
-func TestOthersAreToldOfAnAddressThatLeadsHere(t *testing.T) {
+func TestAWildcardCannotBeAdvertised(t *testing.T) {
 	for _, c := range []struct {
 		addr, told string
 		ok         bool

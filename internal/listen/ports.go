@@ -16,18 +16,17 @@ const (
 	triesPerPort = 50
 )
 
-// candidates are the ports that FreePorts tries, the next one first. A port comes
-// back to its turn behind all others: who was given it may not listen yet.
+// candidates is the queue of ports that FreePorts tries. A tried port goes to the back,
+// because the caller that got it may not be listening yet.
 var candidates struct {
 	sync.Mutex
 
-	ports []int // in an order of this process's own; nil before the first call
+	ports []int // shuffled; nil before the first call
 }
 
-// FreePorts returns n ports of the loopback interface that nobody has. They lie
-// below those that the kernel gives to outgoing connections, so that a process
-// which is killed and started again finds its port still free. Another process
-// may take one before it is used; the caller's listener then says so.
+// FreePorts returns n unused loopback ports. They lie below the ephemeral range, so that a
+// restarted process finds its port still free. Another process may take one first; the
+// caller's listener then reports it.
 func FreePorts(n int) ([]int, error) {
 	candidates.Lock()
 	defer candidates.Unlock()
