@@ -1,5 +1,5 @@
-// Package daemon is what the mains of the daemons share: the flags that all of
-// them have, the log, the pid file, and the end by a signal.
+// Package daemon holds what all servers share: common flags, logging, pid file and signals
+// (daemon.go), address checks (network.go) and runtime tuning (reexec.go, garbage.go).
 package daemon
 
 import (
@@ -37,12 +37,11 @@ type Daemon struct {
 	Flags func(*pflag.FlagSet)
 	// Addresses are checked before Start.
 	Addresses Addresses
-	// Start takes its ports and directories, and returns what runs until its
-	// context ends. The ports of a process that has a pid file are its own.
+	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
 }
 
-// Common is what all daemons are told.
+// Common holds the settings that all daemons receive.
 type Common struct {
 	Log *slog.Logger
 	TLS tlsconfig.Files
@@ -108,7 +107,7 @@ func (d Daemon) version() string {
 func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.common.TLS.Cert, "tls-cert", "", "PEM `file` of this process's certificate")
 	f.StringVar(&o.common.TLS.Key, "tls-key", "", "PEM `file` of its key")
-	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the authority that signed the others' certificates")
+	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the CA that signed the certificates of peers and clients")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")

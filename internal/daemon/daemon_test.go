@@ -27,7 +27,7 @@ func execute(t *testing.T, run runner, args ...string) error {
 	return cmd.ExecuteContext(t.Context())
 }
 
-func TestThePidFileStandsWhileTheDaemonRuns(t *testing.T) {
+func TestThePidFileExistsWhileTheDaemonRuns(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	err := execute(t, func(context.Context) error {
 		text, err := os.ReadFile(file)

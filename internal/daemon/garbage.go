@@ -20,8 +20,8 @@ func startPacer(headroomBytes uint64) {
 
 const defaultPercent = 100
 
-// pacer adjusts the collector after each collection. It lies unreachable, so
-// that each collection finds it, calls its finalizer, and keeps it once more.
+// pacer sets GOGC after each collection. It is unreachable, so each collection runs its
+// finalizer, which registers itself again.
 type pacer struct {
 	headroomBytes uint64
 	percent       int
@@ -30,11 +30,11 @@ type pacer struct {
 
 func (p *pacer) adjust() {
 	metrics.Read(p.alive)
-	wanted := percentFor(p.headroomBytes, p.alive[0].Value.Uint64())
+	target := percentFor(p.headroomBytes, p.alive[0].Value.Uint64())
 	// Setting it stops the world for a moment.
-	if tenth := p.percent / 10; wanted < p.percent-tenth || wanted > p.percent+tenth {
-		p.percent = wanted
-		debug.SetGCPercent(wanted)
+	if tenth := p.percent / 10; target < p.percent-tenth || target > p.percent+tenth {
+		p.percent = target
+		debug.SetGCPercent(target)
 	}
 	runtime.SetFinalizer(p, (*pacer).adjust)
 }

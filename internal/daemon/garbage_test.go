@@ -9,7 +9,7 @@ import (
 
 const headroomBytes = 32 << 20
 
-func TestLittleIsAliveSoGarbageMayPileUp(t *testing.T) {
+func TestASmallHeapGetsHeadroom(t *testing.T) {
 	for alive, percent := range map[uint64]int{
 		0: 3200, 4 << 20: 800, 16 << 20: 200, 32 << 20: 100, 1 << 30: 100,
 	} {
