@@ -26,10 +26,10 @@ type Options struct {
 	// Registry holds the metrics. The server adds those of the Go runtime and
 	// of the process. Nil means a new one.
 	Registry *prometheus.Registry
-	// Ready returns nil if the process can do its work, else the reason in
-	// words for a person. It is called for each request, from any goroutine.
+	// Ready returns nil if the process can serve, else a reason for the operator. It is called for
+	// each request, from any goroutine.
 	Ready func() error
-	// Log hears of failing connections. Nil means nobody.
+	// Log receives connection errors. Nil discards them.
 	Log *slog.Logger
 }
 
@@ -49,7 +49,6 @@ func (o Options) withDefaults() Options {
 // Server answers /metrics, /healthz, /readyz, /version and /debug/pprof/.
 type Server struct {
 	listener net.Listener
-	mux      *http.ServeMux
 	http     *http.Server
 }
 
@@ -63,12 +62,10 @@ func Listen(addr string, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	mux := newMux(o)
 	return &Server{
 		listener: l,
-		mux:      mux,
 		http: &http.Server{
-			Handler:           mux,
+			Handler:           newMux(o),
 			ReadHeaderTimeout: 5 * time.Second,
 			IdleTimeout:       time.Minute,
 			ErrorLog:          slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
@@ -79,9 +76,6 @@ func Listen(addr string, o Options) (*Server, error) {
 // Addr is where the server listens, with the port that the system chose if
 // the address asked for port 0.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
-
-// Handle adds a page.
-func (s *Server) Handle(pattern string, h http.Handler) { s.mux.Handle(pattern, h) }
 
 // Serve answers until Close, and then returns nil.
 func (s *Server) Serve() error {

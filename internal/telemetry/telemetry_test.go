@@ -27,14 +27,12 @@ func TestEveryPageAnswers(t *testing.T) {
 	registry.MustRegister(count)
 	count.Add(7)
 	s := serve(t, telemetry.Options{Registry: registry})
-	s.server.Handle("/own", http.RedirectHandler("/healthz", http.StatusFound))
 
 	for page, want := range map[string]string{
 		"/metrics":             "miruvor_test_total 7",
 		"/healthz":             "ok",
 		"/readyz":              "ready",
 		"/version":             "commit",
-		"/own":                 "ok",
 		"/debug/pprof/":        "goroutine",
 		"/debug/pprof/cmdline": "telemetry",
 	} {
