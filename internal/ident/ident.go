@@ -1,7 +1,6 @@
-// Package ident names things: stores, shards, and the incarnations of replicas.
+// Package ident defines the IDs of clusters, stores, shards and replicas.
 //
-// The types keep one kind of number from being taken for another. They are
-// plain integers on the wire.
+// Distinct types prevent mix-ups. They are plain integers on the wire.
 package ident
 
 import (
@@ -15,11 +14,11 @@ type ClusterID uint64
 // Conflicts reports whether both IDs are known and name different clusters.
 func (c ClusterID) Conflicts(other ClusterID) bool { return c != 0 && other != 0 && c != other }
 
-// StoreID names a data directory within a cluster. The placement driver mints
-// it, from 1, and never gives it again. At most MaxStore.
+// StoreID identifies a data directory within a cluster. The placement driver allocates it,
+// from 1 to MaxStore, and never reuses it.
 type StoreID uint64
 
-// ShardID names a shard. The placement driver mints it, from 1.
+// ShardID identifies a shard. The placement driver allocates it, from 1.
 type ShardID uint64
 
 // Boot counts the process starts of a store, from 1. At most MaxBoot.
@@ -36,18 +35,17 @@ const (
 	MaxStore = 1<<storeBits - 2
 	// MaxBoot is the greatest boot that fits a peer id: 4 million restarts.
 	MaxBoot = 1<<bootBits - 1
-	// MaxSequence is the greatest number of names a store mints in one boot.
+	// MaxSequence is how many replica IDs a store can allocate in one boot.
 	MaxSequence = 1<<seqBits - 1
 )
 
-// PeerID names one incarnation of a replica: store:20 | boot:22 | sequence:20.
-// It is its Raft id. The hosting store mints it and never gives it again
-// (RECOVERY R2), so everybody can read off it who hosts the replica, and that
-// a greater id of the same store proves a lesser one dead.
+// PeerID is the Raft ID of a replica: store:20 | boot:22 | sequence:20. The hosting store
+// allocates it and never reuses it (R2). So the ID names the host, and a higher ID of the same
+// store proves that a lower one is dead.
 type PeerID uint64
 
-// NewPeerID composes a name. It panics on a part that does not fit: a store
-// must stop before it mints a name that could be mistaken for another.
+// NewPeerID composes a replica ID. It panics if a part does not fit: a store must stop before
+// it allocates a duplicate.
 func NewPeerID(store StoreID, boot Boot, seq uint64) PeerID {
 	if store == 0 || store > MaxStore || boot == 0 || boot > MaxBoot || seq == 0 || seq > MaxSequence {
 		panic(fmt.Sprintf("ident: no peer id for store %d, boot %d, sequence %d", store, boot, seq))
@@ -55,13 +53,13 @@ func NewPeerID(store StoreID, boot Boot, seq uint64) PeerID {
 	return PeerID(uint64(store)<<(bootBits+seqBits) | uint64(boot)<<seqBits | seq)
 }
 
-// Store returns the store that hosts the incarnation.
+// Store returns the store that hosts the replica.
 func (p PeerID) Store() StoreID { return StoreID(p >> (bootBits + seqBits)) }
 
-// Boot returns the life of the store in which the name was minted.
+// Boot returns the store's boot in which the ID was allocated.
 func (p PeerID) Boot() Boot { return Boot(p >> seqBits & MaxBoot) }
 
-// Sequence returns the number of the name within its boot.
+// Sequence returns the number of the ID within its boot.
 func (p PeerID) Sequence() uint64 { return uint64(p) & MaxSequence }
 
 // String writes the form people see, such as s3.b2.1.

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Differ says how two answers to a command differ, "" if they do not where they
-// must not. What may differ stands in docs/redis.md.
+// Differ describes how two replies to a command differ. It returns "" if they are equal or
+// differ only as docs/redis.md allows.
 func Differ(args []string, redis, ours string) string {
 	if redis == ours {
 		return ""
@@ -51,11 +51,11 @@ func integer(answer string) (int64, bool) {
 	return n, err == nil
 }
 
-// endOfTime: what lies behind it is the same to some. In seconds, so that it
-// serves milliseconds as well.
+// endOfTime is the time above which all expiries count as equal. It is in seconds, so it also
+// covers milliseconds.
 const endOfTime = (1<<62 - 1<<42) / 1000
 
-// near compares integers that tell of time.
+// near compares two times with a tolerance.
 func near(redis, ours string, most int64) string {
 	a, ok1 := integer(redis)
 	b, ok2 := integer(ours)

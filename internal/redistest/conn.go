@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Conn is a connection whose answers are kept as they came.
+// Conn is a connection that returns replies as raw bytes.
 type Conn struct {
 	t   testing.TB
 	net net.Conn
@@ -46,7 +46,7 @@ func (c *Conn) Send(raw string) {
 	}
 }
 
-// Trickle sends bytes again and again, until the other side has enough of it.
+// Trickle sends bytes repeatedly until the server closes the connection.
 func (c *Conn) Trickle(raw string, every time.Duration) {
 	for {
 		if _, err := io.WriteString(c.net, raw); err != nil {

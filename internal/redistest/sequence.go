@@ -34,7 +34,7 @@ func Sequence(seed uint64, n int) []Step {
 	return steps
 }
 
-// maker makes a command, and its share among all.
+// maker is a command generator with its weight.
 type maker struct {
 	share int
 	make  func(r *rand.Rand) []string
@@ -117,7 +117,7 @@ func step(r *rand.Rand) Step {
 	panic("the shares add up to the total")
 }
 
-// brief lets a key live for a moment.
+// brief makes a key expire almost at once.
 func brief(r *rand.Rand) []string {
 	switch r.IntN(4) {
 	case 0:
@@ -224,7 +224,7 @@ func Run(t testing.TB, theirs, ours *Conn, steps []Step) {
 	}
 }
 
-// pause is longer than what brief steps let live.
+// pause is longer than the TTLs that brief sets.
 const pause = 40 * time.Millisecond
 
 // history writes the last steps.

@@ -1,6 +1,5 @@
-// Package session numbers the writes of one process, so that each takes effect
-// once however often it is sent (RECOVERY R36): a client and a router have one
-// each.
+// Package session numbers the writes of a client or router, so that each takes effect once
+// however often it is sent (R36).
 //
 // A Session is safe for concurrent use. It starts no goroutine and sends
 // nothing.
@@ -21,14 +20,13 @@ type Session struct {
 	ahead atomic.Int64
 
 	mu sync.Mutex
-	// ended says of the writes from low on whether they have ended; those below
-	// have. Its length is bounded by what may be under way at once, and by how
-	// long the oldest may take.
+	// ended[i] reports whether write low+i has ended; all earlier ones have. The limit on writes
+	// in flight and the oldest one's timeout bound its length.
 	low   uint64
 	ended []bool
 }
 
-// New begins a session with a random name, which must not be 0.
+// New begins a session with a random client ID, which must not be 0.
 func New(client uint64) *Session { return &Session{client: max(client, 1), low: 1} }
 
 // Write is one write of a session, over all its attempts.
@@ -47,8 +45,7 @@ func (s *Session) Begin() *Write {
 	return w
 }
 
-// Stamp is what goes with every attempt: the same each time. It is stamped when
-// it is asked for first.
+// Stamp returns the session header of all attempts. The first call fixes it.
 func (w *Write) Stamp() *kvpb.Session {
 	if w.stamped == nil {
 		s := w.session
@@ -63,17 +60,17 @@ func (w *Write) Stamp() *kvpb.Session {
 	return w.stamped
 }
 
-// Restamp takes a store's word for the time. It may be used only as long as all
-// attempts were refused.
+// Restamp renews the header with a store's time. It is allowed only while all attempts have
+// been refused.
 func (w *Write) Restamp(nowMs uint64) {
 	w.session.Heed(nowMs)
 	w.stamped = nil
 }
 
-// Heed takes a store's word for the time of the writes to come.
+// Heed adopts a store's time for later writes.
 func (s *Session) Heed(nowMs uint64) { s.ahead.Store(int64(nowMs) - time.Now().UnixMilli()) }
 
-// End tells that nobody will ask about the write again.
+// End declares that the write will not be retried.
 func (w *Write) End() {
 	s := w.session
 	s.mu.Lock()
@@ -88,6 +85,6 @@ func (w *Write) End() {
 	}
 	s.low += uint64(n)
 	if s.ended = s.ended[n:]; len(s.ended) == 0 {
-		s.ended = nil // what it stood in would never be given back
+		s.ended = nil // free the backing array
 	}
 }

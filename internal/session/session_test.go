@@ -24,7 +24,7 @@ func TestTheMarkFollowsTheOldestWrite(t *testing.T) {
 	}
 }
 
-// A write is stamped once; a store's word for the time holds for all that follow.
+// A write is stamped once; a store's time applies to all later writes.
 func TestStamps(t *testing.T) {
 	s := New(7)
 	w := s.Begin()

@@ -1,11 +1,11 @@
-// Package spare keeps the memory of a slice from one turn of a loop to the next.
+// Package spare reuses the memory of a slice between the iterations of a loop.
 package spare
 
 // small is the capacity that is always kept.
 const small = 1 << 10
 
-// Reset empties a slice and keeps its memory for the next turn, unless that is
-// left from a burst: it is given back when less than an eighth of it was used.
+// Reset empties a slice for reuse. It drops a large one of which less than an eighth was used,
+// so that a burst does not pin memory.
 func Reset[S ~[]E, E any](s S) S {
 	if cap(s) > small && len(s) < cap(s)/8 {
 		return nil

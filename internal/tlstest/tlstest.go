@@ -1,4 +1,4 @@
-// Package tlstest makes certificates for tests of what is encrypted.
+// Package tlstest makes certificates for tests of TLS.
 package tlstest
 
 import (

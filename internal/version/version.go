@@ -1,6 +1,4 @@
-// Package version says what a binary is: its release, its commit and the
-// formats that it writes. Each binary names its own
-// formats when it asks.
+// Package version reports a binary's release, commit and the formats that it writes.
 package version
 
 import (

@@ -92,8 +92,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return Read(whole.ReadOnlyData(), m)
 }
 
-// Append writes a message behind what a buffer holds, for those who frame it
-// themselves.
+// Append appends a message to a buffer, for transports with their own framing.
 func Append(to []byte, v any) ([]byte, error) {
 	m, ok := v.(Message)
 	if !ok {

@@ -1,4 +1,4 @@
-// Package waittest has tests wait for what other goroutines bring about.
+// Package waittest lets tests wait for a condition instead of sleeping.
 package waittest
 
 import (
@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// patience is for what never comes. How soon something comes is not judged here,
-// for that depends on what else the machine does.
-const patience = time.Minute
+// timeout is generous, so that a busy machine does not fail a test.
+const timeout = time.Minute
 
 // Until waits until a condition holds, and fails the test if it never does.
 func Until(t testing.TB, what string, holds func() bool) {
@@ -22,7 +21,7 @@ func Until(t testing.TB, what string, holds func() bool) {
 	})
 }
 
-// UntilNil waits until a check finds nothing to complain of.
+// UntilNil waits until check returns nil.
 func UntilNil(t testing.TB, what string, check func() error) {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -31,8 +30,8 @@ func UntilNil(t testing.TB, what string, check func() error) {
 		if err == nil {
 			return
 		}
-		if waited > patience {
-			t.Fatalf("%s: still not after %v: %v", what, patience, err)
+		if waited > timeout {
+			t.Fatalf("%s: still not after %v: %v", what, timeout, err)
 		}
 		time.Sleep(min(time.Millisecond+waited/16, 10*time.Millisecond))
 	}
