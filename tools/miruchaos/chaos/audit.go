@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/hop"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -94,7 +95,7 @@ func (c *cluster) routes(ctx context.Context) ([]*pdpb.Route, error) {
 		}
 	}
 	if len(routes) != c.config.Shards {
-		return nil, fmt.Errorf("the placement driver knows the replicas of %d of %d shards", len(routes), c.config.Shards)
+		return nil, fmt.Errorf("the placement driver knows the replicas of %d of %s", len(routes), plural.Of(c.config.Shards, "shard"))
 	}
 	return routes, nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
@@ -40,11 +41,11 @@ func Run(ctx context.Context, c Config) error {
 	}
 	for _, door := range c.Doors {
 		if sum[door].Acknowledged == 0 {
-			return fmt.Errorf("no write by %s was acknowledged in %d rounds, so nothing is known of it", door, c.Rounds)
+			return fmt.Errorf("no write by %s was acknowledged in %s, so nothing is known of it", door, plural.Of(c.Rounds, "round"))
 		}
 		fmt.Fprintf(c.Out, "by %s: %v\n", door, counts{door: sum[door]}.all())
 	}
-	fmt.Fprintf(c.Out, "%d rounds: %v; every history is linearizable\n", c.Rounds, sum.all())
+	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
 	return nil
 }
 
@@ -68,7 +69,7 @@ func (c counts) all() string {
 		sum.Unknown += n.Unknown
 		sum.Refused += n.Refused
 	}
-	return fmt.Sprintf("%d writes acknowledged, %d unknown, %d calls refused", sum.Acknowledged, sum.Unknown, sum.Refused)
+	return fmt.Sprintf("%s acknowledged, %d unknown, %s refused", plural.Of(sum.Acknowledged, "write"), sum.Unknown, plural.Of(sum.Refused, "call"))
 }
 
 // round is one fault and what came of it.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -58,8 +59,8 @@ func (c *cluster) mended(ctx context.Context) error {
 			return err
 		}
 		if int(s.StoresUp) < len(c.stores) || int(s.ShardsFullyReplicated) < c.config.Shards || len(s.Routers) == 0 {
-			return fmt.Errorf("%d of %d stores are up, %d of %d shards fully replicated, %d routers known; %q",
-				s.StoresUp, len(c.stores), s.ShardsFullyReplicated, c.config.Shards, len(s.Routers), s.Findings)
+			return fmt.Errorf("%d of %s up, %d of %s fully replicated, %s known; %q",
+				s.StoresUp, plural.Of(len(c.stores), "store"), s.ShardsFullyReplicated, plural.Of(c.config.Shards, "shard"), plural.Of(len(s.Routers), "router"), s.Findings)
 		}
 		return nil
 	})

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -161,7 +162,7 @@ func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 		}
 		pass(r, 200, 600)
 	}
-	return fmt.Sprintf("killed the router, %d times", times), nil
+	return fmt.Sprintf("killed the router, %s", plural.Of(times, "time")), nil
 }
 
 // transfer has leaders hand over, for a while one shard after another. Nothing
@@ -182,7 +183,7 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		}
 		pass(r, 5, 30)
 	}
-	return fmt.Sprintf("had %d leaders hand over", handed), nil
+	return fmt.Sprintf("had %s hand over", plural.Of(handed, "leader")), nil
 }
 
 // lastWord kills all stores but one, which goes on for a while, dies before the

@@ -69,7 +69,7 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	m, err := backup.Create(ctx, kv, dir, o, &p)
 	finish()
 	if err != nil {
-		return fmt.Errorf("stopped after %s; no backup was made: %w", count(int(p.Records.Load()), "key"), err)
+		return fmt.Errorf("stopped after %s; no backup was made: %w", plural.Of(p.Records.Load(), "key"), err)
 	}
 	view := createdView{viewBackup(dir, m), p.Retries.Load(), time.Since(begin).Seconds()}
 	return e.show(cmd, view, view.show)
@@ -114,8 +114,8 @@ type createdView struct {
 }
 
 func (v createdView) show(out io.Writer) {
-	fmt.Fprintf(out, "%s: %s, %s in %s of %s; %.1f s (%s/s)", v.Dir, count(int(v.Keys), "key"), bytesText(uint64(v.Bytes)),
-		count(v.Files, "file"), bytesText(uint64(v.Stored)), v.Seconds, perSecond(v.Bytes, v.Seconds))
+	fmt.Fprintf(out, "%s: %s, %s in %s of %s; %.1f s (%s/s)", v.Dir, plural.Of(v.Keys, "key"), bytesText(uint64(v.Bytes)),
+		plural.Of(v.Files, "file"), bytesText(uint64(v.Stored)), v.Seconds, perSecond(v.Bytes, v.Seconds))
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -94,7 +95,7 @@ func (v clusterView) show(out io.Writer) {
 	rows := []table.Row{
 		{"stores", fmt.Sprintf("%d of %d up", v.StoresUp, v.StoresTotal), v.missing()},
 		{"shards", fmt.Sprintf("%d of %d have a leader", v.ShardsWithLeader, v.ShardsTotal), ""},
-		{"", fmt.Sprintf("%d of %d fully replicated", v.ShardsFullyReplicated, v.ShardsTotal), fmt.Sprintf("%d replicas each", v.ReplicasWanted)},
+		{"", fmt.Sprintf("%d of %d fully replicated", v.ShardsFullyReplicated, v.ShardsTotal), plural.Of(v.ReplicasWanted, "replica") + " each"},
 		{"placement drivers", strings.Join(v.PDs, ", "), "leader " + v.PDLeader},
 	}
 	for _, r := range v.Routers {

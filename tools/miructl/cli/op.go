@@ -10,6 +10,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -299,7 +300,7 @@ func (d drainView) text() string {
 	if d.Empty {
 		return fmt.Sprintf("store %d is empty: switch it off, then miructl store remove %d", d.Store, d.Store)
 	}
-	text := fmt.Sprintf("store %d is draining: %d replicas, %s left", d.Store, d.ReplicasLeft, bytesText(d.BytesLeft))
+	text := fmt.Sprintf("store %d is draining: %s, %s left", d.Store, plural.Of(d.ReplicasLeft, "replica"), bytesText(d.BytesLeft))
 	if d.LeftMs > 0 {
 		text += fmt.Sprintf(", about %v", (time.Duration(d.LeftMs) * time.Millisecond).Round(time.Second))
 	}

@@ -131,11 +131,3 @@ func agoText(ms uint64) string {
 		return d.Truncate(time.Minute).String() + " ago"
 	}
 }
-
-// count writes "1 store", "3 stores".
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}

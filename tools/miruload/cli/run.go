@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
@@ -132,7 +133,7 @@ func (f *runFlags) measure(ctx context.Context, errOut io.Writer) (*result.Run, 
 		if err := l.Fill(ctx); err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(errOut, "filled with %d keys in %v\n", f.load.Keys, time.Since(begin).Round(time.Millisecond))
+		fmt.Fprintf(errOut, "filled with %s in %v\n", plural.Of(f.load.Keys, "key"), time.Since(begin).Round(time.Millisecond))
 	}
 	return l.Run(ctx)
 }
@@ -149,7 +150,7 @@ func (f *runFlags) keep(r *result.Run) error {
 		}
 	}
 	if r.Verify != nil && r.Verify.Wrong > 0 {
-		return negative{fmt.Errorf("%d of %d reads were wrong", r.Verify.Wrong, r.Verify.Reads)}
+		return negative{fmt.Errorf("%s wrong, of %d", plural.Choose(r.Verify.Wrong, "read was", "reads were"), r.Verify.Reads)}
 	}
 	return nil
 }
@@ -239,7 +240,7 @@ func filling(out io.Writer, keys uint64) func(int) {
 	step := max(keys/100, 1)
 	return func(n int) {
 		if now := filled.Add(uint64(n)); now/step > (now-uint64(n))/step {
-			fmt.Fprintf(f, "\r\033[Kfilled %d of %d keys\r", now, keys)
+			fmt.Fprintf(f, "\r\033[Kfilled %d of %s\r", now, plural.Of(keys, "key"))
 		}
 	}
 }
@@ -251,7 +252,7 @@ func progress(out io.Writer) func(result.Interval) {
 		return nil
 	}
 	return func(i result.Interval) {
-		fmt.Fprintf(f, "\r\033[K%5.1f s  %9.0f ops/s  p50 %s  p99 %s  max %s  %d errors\r",
-			i.Seconds, i.OpsPerSecond, report.Micros(i.P50), report.Micros(i.P99), report.Micros(i.Max), i.Errors)
+		fmt.Fprintf(f, "\r\033[K%5.1f s  %9.0f ops/s  p50 %s  p99 %s  max %s  %s\r",
+			i.Seconds, i.OpsPerSecond, report.Micros(i.P50), report.Micros(i.P99), report.Micros(i.Max), plural.Of(i.Errors, "error"))
 	}
 }
