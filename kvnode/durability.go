@@ -12,7 +12,7 @@ import (
 
 // settle takes in what was settled when the cluster was made.
 func (n *Node) settle(s *pdpb.ClusterSettings) error {
-	return errors.Join(n.local.Settle(s.GetDurability()), n.local.SettleReads(s.GetReads()))
+	return errors.Join(n.local.SetDurability(s.GetDurability()), n.local.SetReads(s.GetReads()))
 }
 
 // syncPolicy is what the cluster settled on.

@@ -130,7 +130,7 @@ func (n *Node) openStore() error {
 		Segments: n.segments, LogDir: n.logDir,
 		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
 		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.suspect(),
-		Leases: n.local.Leases(), SleepAfter: n.sleepAfter(), NoReadBoost: n.config.NoReadBoost,
+		Leases: n.local.Leases(), QuiesceAfter: n.sleepAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.config.Readers, RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		Log: n.config.Log, Metrics: n.config.Metrics,
 	})

@@ -96,7 +96,7 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 
 func (r *reporter) obey(o *pdpb.Orders) {
 	signal(r.node.answered)
-	if !r.node.store.Heeds(o.Term) {
+	if !r.node.store.AcceptsTerm(o.Term) {
 		r.node.config.Log.Warn("a placement driver that does not lead any more gives orders; they are not obeyed", "term", o.Term)
 		return
 	}

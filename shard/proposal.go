@@ -94,9 +94,8 @@ const (
 // Read asks for a linearizable point to read at. Ownership goes as for a
 // Proposal.
 type Read struct {
-	// Done is called once by the worker: with a view that holds at least all
-	// that was acknowledged before the read was posted, or with a failure. The
-	// receiver releases the view.
+	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads,
+	// once all writes acknowledged before it was posted are applied.
 	Done  func(*Read)
 	Owner any
 

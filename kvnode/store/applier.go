@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// applier is the only writer of its shards' data. A batch holds committed entries
-// of all shards (R37), but no more than delays the next one by milliseconds.
+// applier is the only writer of its shards' data. A batch holds committed entries of any
+// shards (R37), and is small enough to commit within milliseconds.
 type applier struct {
 	store  *Store
 	worker *worker
@@ -20,7 +20,7 @@ type applier struct {
 	queued atomic.Int64
 	// batchBytes bounds the runs of a batch, unless there is only one.
 	batchBytes int
-	committing stint
+	committing inFlightTimer
 
 	// Owned by the loop.
 	batch engine.Batch
@@ -29,7 +29,7 @@ type applier struct {
 
 // job is a run of committed entries to apply, or a task.
 type job struct {
-	hosted *hosted // required unless a task is posted directly to the applier
+	hosted *replicaHandle // required unless a task is posted directly to the applier
 	run    shard.Apply
 	task   task
 }
@@ -38,11 +38,10 @@ type job struct {
 // or drops a space, or reads applied state. It returns false after a fault.
 type task interface{ execute(a *applier) bool }
 
-// alone reports whether the job runs between batches.
-func (j job) alone() bool { return j.task != nil }
+func (j job) isTask() bool { return j.task != nil }
 
-// maxQueuedBatches bounds what waits for the applier. That is enough to keep it
-// busy; all else waits with the worker, who can tell what is urgent.
+// maxQueuedBatches bounds the applier's queue. A few batches keep it busy; the rest waits in
+// the worker's applyQueue, where urgent jobs can go first.
 const maxQueuedBatches = 4
 
 func newApplier(s *Store, w *worker) *applier {
@@ -53,31 +52,31 @@ func newApplier(s *Store, w *worker) *applier {
 }
 
 func (a *applier) run(ctx context.Context) {
-	for a.jobs.bell.wait(ctx) {
-		a.turn()
+	for a.jobs.signal.wait(ctx) {
+		a.runOnce()
 	}
 }
 
-// offer takes a job unless too much waits already. An empty queue has room for any.
-func (a *applier) offer(j job) bool {
+// tryEnqueue queues a job unless the queue is full. An empty queue accepts any job.
+func (a *applier) tryEnqueue(j job) bool {
 	if q := a.queued.Load(); q > 0 && q+int64(j.run.Bytes()) > int64(maxQueuedBatches*a.batchBytes) {
 		return false
 	}
-	a.take(j)
+	a.enqueue(j)
 	return true
 }
 
-func (a *applier) take(j job) {
+func (a *applier) enqueue(j job) {
 	a.queued.Add(int64(j.run.Bytes()))
 	a.jobs.post(j)
 }
 
-// turn is the whole body of the loop.
-func (a *applier) turn() {
+// runOnce is one turn of the loop.
+func (a *applier) runOnce() {
 	jobs := a.jobs.drain(a.spare)
 	a.spare = jobs
 	for len(jobs) > 0 {
-		n := a.lengthOfBatch(jobs)
+		n := a.batchLength(jobs)
 		if a.store.faulted.Load() || n > 0 && !a.apply(jobs[:n]) {
 			abandon(jobs)
 			return
@@ -92,13 +91,12 @@ func (a *applier) turn() {
 	}
 }
 
-// lengthOfBatch counts the runs that go into the next batch; none if the first
-// job goes alone.
-func (a *applier) lengthOfBatch(jobs []job) int {
+// batchLength counts the runs of the next batch: zero if the first job is a task.
+func (a *applier) batchLength(jobs []job) int {
 	bytes := 0
 	for n := range jobs {
 		bytes += jobs[n].run.Bytes()
-		if jobs[n].alone() || n > 0 && bytes > a.batchBytes {
+		if jobs[n].isTask() || n > 0 && bytes > a.batchBytes {
 			return n
 		}
 		if jobs[n].run.Boundary() {
@@ -108,7 +106,7 @@ func (a *applier) lengthOfBatch(jobs []job) int {
 	return len(jobs)
 }
 
-// abandon answers the clients of runs that this life will not apply.
+// abandon answers the clients of jobs that this process will not run.
 func abandon(jobs []job) {
 	for i := range jobs {
 		jobs[i].run.Abandon()
@@ -118,10 +116,10 @@ func abandon(jobs []job) {
 	}
 }
 
-// apply commits runs in one batch and answers their proposals. A failure is a
-// fault: what was asked of the engine may have happened or not.
+// apply commits runs in one batch and answers their proposals. Any failure stops the store,
+// because the outcome of the commit is unknown.
 func (a *applier) apply(runs []job) bool {
-	states, bytes, err := a.fill(runs)
+	states, bytes, err := a.fillBatch(runs)
 	if err != nil {
 		a.store.fault("apply", err)
 		return false
@@ -131,27 +129,27 @@ func (a *applier) apply(runs []job) bool {
 		a.store.fault("commit applied entries", err)
 		return false
 	}
-	a.store.commits.note(a.committing.end())
+	a.store.commits.observe(a.committing.end())
 	a.batch.Reset()
 	defer a.store.runs.Add(1) // when applied indices are published
 	events := make([]event, len(runs))
 	for i := range runs {
 		runs[i].hosted.machine.Committed()
-		runs[i].hosted.publish(states[i], runs[i].hosted.machine.NextDue())
+		runs[i].hosted.publishApplied(states[i], runs[i].hosted.machine.NextDue())
 		events[i] = &applied{hosted: runs[i].hosted, run: runs[i].run, state: states[i]}
 	}
 	a.queued.Add(-bytes)
 	a.worker.inbox.post(events...)
 	for i := range runs {
-		settle(&runs[i].run)
+		completeProposals(&runs[i].run)
 	}
-	a.store.meter.applied(len(runs), bytes)
+	a.store.metrics.applied(len(runs), bytes)
 	return true
 }
 
-// fill writes the effects of runs into the batch, those of one shard next to each
-// other, which RocksDB inserts faster. It returns where each run has led.
-func (a *applier) fill(runs []job) (states []shard.State, bytes int64, err error) {
+// fillBatch writes the effects of runs into the batch, grouped by shard, which RocksDB inserts
+// faster. It returns the state after each run.
+func (a *applier) fillBatch(runs []job) (states []shard.State, bytes int64, err error) {
 	slices.SortStableFunc(runs, func(x, y job) int { return cmp.Compare(x.hosted.shard, y.hosted.shard) })
 	states = make([]shard.State, len(runs))
 	for i := range runs {
@@ -193,8 +191,8 @@ func (a *applier) Relieve(m *shard.Machine) error {
 	return nil
 }
 
-// commitEarly commits what is in the batch before it becomes too much for the memory.
-// Nobody is told of it before the rest is done.
+// commitEarly commits a partial batch to bound memory. Clients are answered only after the
+// rest is committed.
 func (a *applier) commitEarly() error {
 	if err := a.store.config.Engine.Commit(a.batch, a.store.config.Sync == SyncAlways); err != nil {
 		return err
@@ -203,8 +201,8 @@ func (a *applier) commitEarly() error {
 	return nil
 }
 
-// settle answers the clients: what they wrote can be read now.
-func settle(run *shard.Apply) {
+// completeProposals answers the clients of a run, whose writes are now readable.
+func completeProposals(run *shard.Apply) {
 	for _, bound := range run.Bound {
 		for _, p := range bound.Proposals {
 			p.Done(p)
@@ -212,8 +210,7 @@ func settle(run *shard.Apply) {
 	}
 }
 
-// close answers what was committed and not applied: it will take effect, but
-// not in this life.
+// close abandons the committed runs that are still queued. They apply after a restart.
 func (a *applier) close() {
 	abandon(a.jobs.drain(nil))
 	a.batch.Release()

@@ -24,7 +24,7 @@ func (c *commits) Commit(b engine.Batch, sync bool) error {
 }
 
 // waitedFor is a run of one entry of that size for which a client waits.
-func waitedFor(h *hosted, e raftpb.Entry, answers *int) job {
+func waitedFor(h *replicaHandle, e raftpb.Entry, answers *int) job {
 	p := &shard.Proposal{Done: func(*shard.Proposal) { *answers++ }}
 	return job{hosted: h, run: shard.Apply{Entries: []raftpb.Entry{e}, Bound: []shard.Bound{{Index: e.Index, Proposals: []*shard.Proposal{p}}}}}
 }
@@ -36,13 +36,12 @@ func putting(index uint64, bytes int) raftpb.Entry {
 	}).AppendTo(data)}
 }
 
-// The second batch cannot be applied. Who waited for the first was answered, and
-// must not be answered again.
-func TestGreatRunsAreCommittedInBatchesOfTheirOwn(t *testing.T) {
+// The second batch fails. The clients of the first must not be answered twice.
+func TestLargeRunsGetTheirOwnBatches(t *testing.T) {
 	var faults []error
 	e := mem.New(mem.Options{})
 	counted := &commits{Engine: e}
-	s := &Store{config: Config{Engine: counted, TurnBytes: 1000, Fault: func(err error) { faults = append(faults, err) }}, meter: newMeter(nil, func() float64 { return 0 }, func() float64 { return 0 })}
+	s := &Store{config: Config{Engine: counted, TurnBytes: 1000, Fault: func(err error) { faults = append(faults, err) }}, metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 })}
 	a := newApplier(s, newWorker(s, 0))
 	defer a.close()
 	h, answers := newMachine(t, e, 1), make([]int, 6)
@@ -50,13 +49,13 @@ func TestGreatRunsAreCommittedInBatchesOfTheirOwn(t *testing.T) {
 		a.jobs.post(waitedFor(h, putting(i+1, 400), &answers[i]))
 	}
 	a.jobs.post(waitedFor(h, putting(5, 1000), &answers[4]))
-	a.turn()
+	a.runOnce()
 	if counted.count != 3 || len(faults) > 0 {
 		t.Fatalf("%d batches, faults: %v", counted.count, faults)
 	}
 	a.jobs.post(waitedFor(h, putting(6, 1000), &answers[5]))
 	a.jobs.post(job{hosted: h, run: shard.Apply{Entries: []raftpb.Entry{{Index: 7, Term: 1, Data: []byte{command.Format + 1, 0}}}}})
-	a.turn()
+	a.runOnce()
 	if len(faults) != 1 || !errors.Is(faults[0], command.ErrNewerFormat) {
 		t.Errorf("faults: %v", faults)
 	}

@@ -7,39 +7,35 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A store whose clock is far from the others' should not lead (R34): the time of
-// its shards, by which records expire, would be that of its clock. Stores tell
-// their clocks with their beats. Worker 0 compares them; everybody else loads
-// what it found.
+// A store with a skewed clock should not lead (R34): the leader's clock sets the shard's time,
+// by which records expire. Heartbeats carry each store's clock. Worker 0 compares the clocks
+// and publishes the result.
 //
-// All clocks are kept as what they are ahead of this store's Elapsed, which
-// nobody sets.
+// Every clock is stored as an offset from this store's monotonic Elapsed.
 
-// timekeeping is what the clocks of the stores that were heard come to.
-type timekeeping struct {
+// clockStatus is the result of comparing the clocks of the live stores.
+type clockStatus struct {
 	median int64 // of the clocks, this store's included
 	own    int64
-	// astray says that the own clock is too far from the median.
-	astray bool
-	// fit are the other stores whose clocks are not.
-	fit []ident.StoreID
+	// skewed is set if this store's clock is too far from the median.
+	skewed bool
+	// inSync lists the other stores whose clocks are near the median.
+	inSync []ident.StoreID
 }
 
-// fewestClocks is how many clocks can tell which one is wrong. While fewer are
-// known, what was found last stands.
-const fewestClocks = 3
+// minClocks are needed to identify a wrong one. With fewer, the last result stays.
+const minClocks = 3
 
-// readings are of another store's clock, by the beats of the last ticks in which
-// any came.
-type readings struct {
+// clockSamples holds the latest offsets of another store's clock, one per tick.
+type clockSamples struct {
 	last   [8]int64
 	n      int
 	newest uint64 // tick
 }
 
-// add takes a reading in. Those of one tick count as one: when a store stood
-// still, all that came meanwhile is read at once, and late.
-func (r *readings) add(ahead int64, tick uint64) {
+// add records a sample. Samples of one tick are merged: after a pause the store reads all
+// queued heartbeats at once, and late.
+func (r *clockSamples) add(ahead int64, tick uint64) {
 	if r.n > 0 && r.newest == tick {
 		newest := &r.last[(r.n-1)%len(r.last)]
 		*newest = max(*newest, ahead)
@@ -50,19 +46,18 @@ func (r *readings) add(ahead int64, tick uint64) {
 	r.newest = tick
 }
 
-// ahead is the greatest reading: a beat that was long on its way makes a clock
-// look slow, and nothing makes one look fast.
-func (r *readings) ahead() (int64, bool) {
+// ahead returns the largest sample: network delay only makes a clock look slow.
+func (r *clockSamples) ahead() (int64, bool) {
 	if r.n == 0 {
 		return 0, false
 	}
 	return slices.Max(r.last[:min(r.n, len(r.last))]), true
 }
 
-// judge compares the clocks. Of an even number of them the slower one in the
-// middle counts, so that all stores agree.
-func judge(own int64, others map[ident.StoreID]int64, maxSkew int64) *timekeeping {
-	if len(others)+1 < fewestClocks {
+// compareClocks finds the median. With an even count it uses the lower middle value, so that
+// all stores agree.
+func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *clockStatus {
+	if len(others)+1 < minClocks {
 		return nil
 	}
 	all := []int64{own}
@@ -70,71 +65,71 @@ func judge(own int64, others map[ident.StoreID]int64, maxSkew int64) *timekeepin
 		all = append(all, ahead)
 	}
 	slices.Sort(all)
-	t := &timekeeping{median: all[(len(all)-1)/2], own: own}
+	t := &clockStatus{median: all[(len(all)-1)/2], own: own}
 	near := func(ahead int64) bool { return ahead-t.median <= maxSkew && t.median-ahead <= maxSkew }
-	t.astray = !near(own)
+	t.skewed = !near(own)
 	for store, ahead := range others {
 		if near(ahead) {
-			t.fit = append(t.fit, store)
+			t.inSync = append(t.inSync, store)
 		}
 	}
-	slices.Sort(t.fit)
+	slices.Sort(t.inSync)
 	return t
 }
 
-// judgeClocks publishes what the clocks that are heard come to.
-func (w *worker) judgeClocks() {
+// updateClockStatus compares the clocks of the live stores and publishes the result.
+func (w *worker) updateClockStatus() {
 	s, others := w.store, map[ident.StoreID]int64{}
-	for _, n := range w.watch.neighbours {
-		if ahead, ok := n.clock.ahead(); ok && w.hasHeard(n.store) {
+	for _, n := range w.liveness.peers {
+		if ahead, ok := n.clock.ahead(); ok && w.isLive(n.store) {
 			others[n.store] = ahead
 		}
 	}
 	own := int64(s.config.Raft.Clock()) - int64(s.config.Raft.Elapsed())
-	if next := judge(own, others, s.config.MaxClockSkew.Milliseconds()); next != nil {
-		s.times.Store(next)
+	if next := compareClocks(own, others, s.config.MaxClockSkew.Milliseconds()); next != nil {
+		s.clocks.Store(next)
 	}
 }
 
-// latest is the latest time that a leader here may set.
-func (s *Store) latest() uint64 {
-	t := s.times.Load()
+// maxShardTime is the latest time that a leader here may set.
+func (s *Store) maxShardTime() uint64 {
+	t := s.clocks.Load()
 	if t == nil {
 		return math.MaxUint64
 	}
 	return uint64(max(0, t.median+int64(s.config.Raft.Elapsed())+s.config.MaxClockSkew.Milliseconds()))
 }
 
-// astray reports whether this store's clock is too far from the others'.
-func (s *Store) astray() bool {
-	t := s.times.Load()
-	return t != nil && t.astray
+// skewed reports whether this store's clock is too far from the others'.
+func (s *Store) skewed() bool {
+	t := s.clocks.Load()
+	return t != nil && t.skewed
 }
 
-// fit reports whether another store may lead.
-func (s *Store) fit(store ident.StoreID) bool { return slices.Contains(s.times.Load().fit, store) }
+// inSync reports whether another store may lead.
+func (s *Store) inSync(store ident.StoreID) bool {
+	return slices.Contains(s.clocks.Load().inSync, store)
+}
 
-// skew is by how many seconds this store's clock is ahead of the median.
+// skew returns this store's clock minus the median, in seconds.
 func (s *Store) skew() float64 {
-	t := s.times.Load()
+	t := s.clocks.Load()
 	if t == nil {
 		return 0
 	}
 	return float64(t.own-t.median) / 1000
 }
 
-// yieldEvery is how often a leadership is offered again, in election timeouts:
-// while it is, writes are refused.
-const yieldEvery = 4
+// transferEvery spaces transfer attempts, in election timeouts: each one blocks writes.
+const transferEvery = 4
 
-// mindClock keeps a replica from leading while the clock is astray, and has it
-// give its leadership away.
-func (w *worker) mindClock(h *hosted) {
-	astray := w.store.astray()
-	h.replica.Reserve(astray)
-	if astray && h.replica.Leads() && w.ticks >= h.yields {
-		h.yields = w.ticks + uint64(yieldEvery*w.store.config.Raft.ElectionTicks)
-		h.replica.Yield(w.store.fit)
+// avoidLeadingIfSkewed stops campaigns and transfers leadership while the clock is skewed.
+func (w *worker) avoidLeadingIfSkewed(h *replicaHandle) {
+	skewed := w.store.skewed()
+	h.replica.Reserve(skewed)
+	if skewed && h.replica.Leads() && w.ticks >= h.nextTransferTick {
+		h.nextTransferTick = w.ticks + uint64(transferEvery*w.store.config.Raft.ElectionTicks)
+		h.replica.Yield(w.store.inSync)
 		w.touch(h)
 	}
 }

@@ -10,36 +10,36 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-func TestWhoseClockIsAstray(t *testing.T) {
+func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
 	for name, c := range map[string]struct {
 		own    int64
 		others map[ident.StoreID]int64
 		median int64
-		astray bool
+		skewed bool
 		fit    []ident.StoreID
 	}{
-		"all agree":              {10, map[ident.StoreID]int64{2: 0, 3: 20}, 10, false, []ident.StoreID{2, 3}},
-		"the own one is fast":    {9000, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
-		"the own one is slow":    {-9000, map[ident.StoreID]int64{2: 0, 3: 20}, 0, true, []ident.StoreID{2, 3}},
-		"another one is fast":    {10, map[ident.StoreID]int64{2: 0, 3: 9000}, 10, false, []ident.StoreID{2}},
-		"at the bound":           {520, map[ident.StoreID]int64{2: 0, 3: 20}, 20, false, []ident.StoreID{2, 3}},
-		"beyond it":              {521, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
-		"two against two: fast":  {9000, map[ident.StoreID]int64{2: 0, 3: 20, 4: 9000}, 20, true, []ident.StoreID{2, 3}},
-		"two against two: slow":  {0, map[ident.StoreID]int64{2: 20, 3: 9000, 4: 9000}, 20, false, []ident.StoreID{2}},
-		"nobody agrees with any": {0, map[ident.StoreID]int64{2: 9000, 3: -9000}, 0, false, nil},
+		"all agree":             {10, map[ident.StoreID]int64{2: 0, 3: 20}, 10, false, []ident.StoreID{2, 3}},
+		"the own one is fast":   {9000, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
+		"the own one is slow":   {-9000, map[ident.StoreID]int64{2: 0, 3: 20}, 0, true, []ident.StoreID{2, 3}},
+		"another one is fast":   {10, map[ident.StoreID]int64{2: 0, 3: 9000}, 10, false, []ident.StoreID{2}},
+		"at the bound":          {520, map[ident.StoreID]int64{2: 0, 3: 20}, 20, false, []ident.StoreID{2, 3}},
+		"beyond it":             {521, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
+		"two against two: fast": {9000, map[ident.StoreID]int64{2: 0, 3: 20, 4: 9000}, 20, true, []ident.StoreID{2, 3}},
+		"two against two: slow": {0, map[ident.StoreID]int64{2: 20, 3: 9000, 4: 9000}, 20, false, []ident.StoreID{2}},
+		"no two clocks agree":   {0, map[ident.StoreID]int64{2: 9000, 3: -9000}, 0, false, nil},
 	} {
-		got := judge(c.own, c.others, 500)
-		if got.median != c.median || got.astray != c.astray || !slices.Equal(got.fit, c.fit) {
+		got := compareClocks(c.own, c.others, 500)
+		if got.median != c.median || got.skewed != c.skewed || !slices.Equal(got.inSync, c.fit) {
 			t.Errorf("%s: %+v", name, *got)
 		}
 	}
-	if judge(9000, map[ident.StoreID]int64{2: 0}, 500) != nil {
+	if compareClocks(9000, map[ident.StoreID]int64{2: 0}, 500) != nil {
 		t.Error("two clocks cannot tell which one is wrong")
 	}
 }
 
-func TestALateBeatDoesNotMakeAClockSlow(t *testing.T) {
-	var r readings
+func TestLateHeartbeatDoesNotMakeAClockSlow(t *testing.T) {
+	var r clockSamples
 	if _, ok := r.ahead(); ok {
 		t.Error("there is a reading")
 	}
@@ -47,7 +47,7 @@ func TestALateBeatDoesNotMakeAClockSlow(t *testing.T) {
 		r.add(ahead, uint64(tick))
 	}
 	for range 2 * len(r.last) {
-		r.add(-6000, 10) // what came while this store stood still
+		r.add(-6000, 10) // queued while this store was paused
 	}
 	r.add(-5900, 11)
 	if got, _ := r.ahead(); got != 100 {
@@ -61,8 +61,7 @@ func TestALateBeatDoesNotMakeAClockSlow(t *testing.T) {
 	}
 }
 
-// A store whose clock is wrong gives its leaderships away, asleep or not, and the
-// shards go on.
+// A store with a wrong clock transfers its leaderships, quiesced or not.
 func TestAStoreWithAWrongClockLeadsNothing(t *testing.T) {
 	var ahead [4]atomic.Int64 // of each store, in ms
 	c := newClusterWith(t, 4, func(c *cluster) {
@@ -85,13 +84,13 @@ func TestAStoreWithAWrongClockLeadsNothing(t *testing.T) {
 		return n
 	}
 	ahead[id].Store(10_000)
-	c.eventually("it knows, and leads nothing", func() bool { return wrong.astray() && leads() == 0 })
+	c.eventually("it knows, and leads nothing", func() bool { return wrong.skewed() && leads() == 0 })
 	c.expect(8)
-	// The others look slow while their last beats are late.
+	// The others look slow while their last heartbeats are late.
 	c.eventually("it is 10 s ahead by its own account", func() bool { return math.Abs(wrong.skew()-10) < 1 })
-	if now := wrong.latest(); now > uint64(time.Now().UnixMilli())+1000 {
+	if now := wrong.maxShardTime(); now > uint64(time.Now().UnixMilli())+1000 {
 		t.Error("it may set any time")
 	}
 	ahead[id].Store(0)
-	c.eventually("its clock is right again", func() bool { return !wrong.astray() })
+	c.eventually("its clock is right again", func() bool { return !wrong.skewed() })
 }

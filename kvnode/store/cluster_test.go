@@ -58,7 +58,7 @@ type cluster struct {
 	isolated ident.StoreID
 }
 
-// parts are what a store stands on and what outlives its process.
+// parts are a store's dependencies, which survive its restarts.
 type parts struct {
 	engine   *mem.Engine
 	local    *Local
@@ -116,7 +116,7 @@ func (c *cluster) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 			panic(err)
 		}
 		c.mu.Lock()
-		c.held(to, &copies[i])
+		c.limitCommit(to, &copies[i])
 		c.mu.Unlock()
 	}
 	s.Deliver(copies)
@@ -160,8 +160,7 @@ func (c *cluster) start(id ident.StoreID, e *mem.Engine) {
 	s.Start()
 }
 
-// stop ends a store, with nothing kept but what it kept all along, and returns
-// its engine.
+// stop crashes a store and returns its engine.
 func (c *cluster) stop(id ident.StoreID) *mem.Engine {
 	return c.end(id, func(s *Store) error {
 		s.halt()
@@ -250,8 +249,8 @@ func (c *cluster) call(id ident.StoreID, shard uint64, r *kvpb.Request) *kvpb.Re
 	return <-answer
 }
 
-// ask asks whoever leads until it answers with an outcome. What it asks for may
-// happen twice: a busy machine makes leaders lose their leadership meanwhile.
+// ask retries a call until a leader answers with an outcome. The call may apply twice, because
+// leaders change on a busy machine.
 func (c *cluster) ask(shard uint64, r *kvpb.Request) *kvpb.Response {
 	var answer *kvpb.Response
 	c.eventually("an outcome", func() bool {
@@ -274,7 +273,7 @@ func getCall(key string) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}
 }
 
-func TestWhatIsPutCanBeGot(t *testing.T) {
+func TestGetReturnsThePutValue(t *testing.T) {
 	c := newCluster(t, 4)
 	for shard := uint64(1); shard <= 4; shard++ {
 		key := fmt.Sprint("key", shard)
@@ -287,7 +286,7 @@ func TestWhatIsPutCanBeGot(t *testing.T) {
 	}
 }
 
-func TestAStoreThatRestartsGoesOnUnderItsNames(t *testing.T) {
+func TestRestartKeepsReplicaIDs(t *testing.T) {
 	c := newCluster(t, 4)
 	for i := range 50 {
 		c.ask(uint64(i%4+1), putCall(fmt.Sprint("key", i), "before"))

@@ -2,9 +2,9 @@ package store
 
 import "context"
 
-// Depart gives the leaderships of this store away, so that its groups go on
-// without an election timeout when it stops. It goes on serving meanwhile, and
-// returns when nobody is left to whom a leadership could go, or when ctx ends.
+// Depart transfers this store's leaderships, so that its groups need no election timeout when
+// it stops. The store keeps serving. Depart returns when no leadership has a transfer target
+// left, or when ctx ends.
 func (s *Store) Depart(ctx context.Context) {
 	s.depart()
 	for s.departing() && s.departed.wait(ctx) {
@@ -17,7 +17,7 @@ func (s *Store) depart() {
 	}
 }
 
-// departing reports whether a leadership is still to be given away.
+// departing reports whether a leadership remains to be transferred.
 func (s *Store) departing() bool {
 	for _, w := range s.workers {
 		if w.leaderships.Load() != 0 {
@@ -27,10 +27,10 @@ func (s *Store) departing() bool {
 	return false
 }
 
-// depart begins the departure of a worker's replicas.
+// depart starts the leadership transfers of a worker.
 type depart struct{}
 
-func (depart) happen(w *worker) {
+func (depart) handle(w *worker) {
 	w.departing = true
 	for _, h := range w.byShard {
 		h.replica.Depart()
@@ -38,7 +38,7 @@ func (depart) happen(w *worker) {
 	}
 }
 
-// countLeaderships tells who waits for the departure how far it is.
+// countLeaderships publishes the progress that Depart waits for.
 func (w *worker) countLeaderships() {
 	if !w.departing {
 		return
@@ -50,5 +50,5 @@ func (w *worker) countLeaderships() {
 		}
 	}
 	w.leaderships.Store(n)
-	w.store.departed.ring()
+	w.store.departed.notify()
 }

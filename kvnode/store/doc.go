@@ -1,23 +1,32 @@
-// Package store hosts the replicas of one node.
+// Package store hosts the replicas of one node. It starts no server and does not
+// call the placement driver: package kvnode connects it to both.
 //
-// Every piece of state has one owner. The owners are loops whose bodies can be
-// called by hand (see Hand), which is how the simulator runs them:
+// Each piece of state belongs to one loop. A turn is one iteration of a loop;
+// the simulator runs single turns through StepDriver.
 //
-//	loop      owns                                         reached by
-//	worker    its replicas, their logs, its segment files  inbox, three lanes
-//	applier   machines, spaces; writes all shard data      jobs; what has no room or is in no hurry waits with its replica
-//	recorder  votes, catalogue, the record of segments     records; answers as events
-//	readers   nothing                                      confirmed reads
-//	syncer    nothing                                      time
-//	ticker    time                                         -
+//	loop          file          owns                           input
+//	worker        worker.go     Raft state, logs, segments     events, messages, requests (inbox.go)
+//	applier       applier.go    state machines, shard data     runs and tasks (applyqueue.go)
+//	log syncer    logsyncer.go  fsync of a log on disk         one sync at a time
+//	recorder      recorder.go   votes, the segments' manifest  records
+//	readers       reader.go     nothing                        confirmed reads
+//	state syncer  store.go      fsync of the engine            a timer, syncNow
+//	ticker        ticks.go      Raft's time                    a timer
 //
-// A shard belongs to worker (shard id mod workers) and to the applier of that
-// worker, so the number of goroutines does not grow with shards.
+// A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
+// syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
+// their log frames with one write, and only then sends messages (R29).
 //
-// A turn of a worker drains its inbox, lets the replicas it touched answer
-// into one shard.Outbox, publishes all their frames with one write, and only
-// then lets messages leave (RECOVERY R29).
+// The lifecycle of replicas reaches the loops as events and tasks. lifecycle.go has its
+// phases, and each lifecycle_*.go one procedure. The catalogue is the stored list of
+// replicas; a space holds the keys of one.
 //
-// The package starts no server and knows no placement driver: package kvnode
-// wires it to them.
+//	to change                                   edit
+//	a setting, the tick, the election timeout   store.go (Config)
+//	a metric; a health problem                  metrics.go; problems.go
+//	how a request is validated; admitted        request.go; worker.go (admit)
+//	gets; scans; expiry                         reader.go; pages.go; expiry.go
+//	an instruction of the driver; the report    instructions.go; report.go
+//	log compaction; snapshots; idle groups      logs.go; snapshots.go; quiesce.go
+//	the store's own records                     local.go
 package store

@@ -20,8 +20,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// names are those of all replicas of a store.
-func (c *cluster) names(id ident.StoreID) string {
+// replicaIDs lists the IDs of all replicas of a store.
+func (c *cluster) replicaIDs(id ident.StoreID) string {
 	var names []uint64
 	for _, r := range c.stores[id].Report() {
 		names = append(names, r.Peer)
@@ -54,47 +54,46 @@ func (c *cluster) expect(n int) {
 	}
 }
 
-func TestAPlannedRebootKeepsTheNames(t *testing.T) {
+func TestPlannedRebootKeepsReplicaIDs(t *testing.T) {
 	c := newCluster(t, 4)
 	c.write(40)
 	for id := ident.StoreID(1); id <= 3; id++ {
-		before := c.names(id)
+		before := c.replicaIDs(id)
 		c.reboot(id)
-		if after := c.names(id); after != before || len(c.stores[id].Renamed()) > 0 {
-			t.Fatalf("store %v: names %v became %v: %v", id, before, after, c.stores[id].Renamed())
+		if after := c.replicaIDs(id); after != before || len(c.stores[id].Rejoining()) > 0 {
+			t.Fatalf("store %v: names %v became %v: %v", id, before, after, c.stores[id].Rejoining())
 		}
 		c.expect(40)
 	}
 }
 
-// A stop in the middle of founding a replica costs no other its name, wherever
-// the founding stands, nor the new one once the catalogue names it.
-func TestAStopWhileAReplicaIsFoundedCostsNoName(t *testing.T) {
+// A stop at any stage of a creation keeps all replica IDs that are in the catalogue.
+func TestStopDuringCreationKeepsReplicaIDs(t *testing.T) {
 	for _, stage := range []struct {
 		name    string
 		proceed func(*Store)
 		named   bool
 	}{
 		{"asked", func(*Store) {}, false},
-		{"in the log", func(s *Store) { s.workerOf(5).turn() }, true},
-		{"in the catalogue", func(s *Store) { s.workerOf(5).turn(); s.workerOf(5).applier.turn() }, true},
+		{"in the log", func(s *Store) { s.workerOf(5).runOnce() }, true},
+		{"in the catalogue", func(s *Store) { s.workerOf(5).runOnce(); s.workerOf(5).applier.runOnce() }, true},
 	} {
 		t.Run(stage.name, func(t *testing.T) {
 			c := newCluster(t, 4)
 			c.write(40)
-			before := c.names(1)
+			before := c.replicaIDs(1)
 			e := c.end(1, func(s *Store) error {
 				s.halt()
 				s.create(s.lifecycleOf(5), &metapb.Shard{Id: 5, Version: 1, Generation: 1})
 				stage.proceed(s)
-				err := s.keepTails()
+				err := s.saveTails()
 				s.release()
 				return err
 			})
 			c.must(os.RemoveAll(filepath.Join(c.dir, "1")))
 			c.osBoot += "+"
 			c.start(1, e.ProcessCrash())
-			after, renamed := c.names(1), c.stores[1].Renamed()
+			after, renamed := c.replicaIDs(1), c.stores[1].Rejoining()
 			if !strings.HasPrefix(after, strings.TrimSuffix(before, "]")) || (after != before) != stage.named || len(renamed) > 0 {
 				t.Fatalf("names %v became %v: %v", before, after, renamed)
 			}
@@ -103,21 +102,20 @@ func TestAStopWhileAReplicaIsFoundedCostsNoName(t *testing.T) {
 	}
 }
 
-// Nor does one while a replica switches to its leader's state: what its applier
-// finishes at last, its log takes up.
-func TestAStopDuringASwitchCostsNoName(t *testing.T) {
+// A stop during a snapshot install saves a tail that fits the new state.
+func TestStopDuringSnapshotInstallKeepsReplicaIDs(t *testing.T) {
 	c := newClusterThatKeeps(t, 1, keepLittle)
 	away, e := c.leaveBehind()
 	c.refuse.Store(math.MaxInt32)
 	c.start(away, e)
-	before, s := c.names(away), c.stores[away]
+	before, s := c.replicaIDs(away), c.stores[away]
 	s.stop()
 	s.loops.Wait()
 	c.refuse.Store(0)
 	c.eventually("it switches", func() bool {
 		s.tick() // or its leader would take it for dead
 		for _, w := range s.workers {
-			w.turn()
+			w.runOnce()
 		}
 		return s.workerOf(1).replicas[1].replica.Switching()
 	})
@@ -125,18 +123,17 @@ func TestAStopDuringASwitchCostsNoName(t *testing.T) {
 	c.must(os.RemoveAll(filepath.Join(c.dir, fmt.Sprint(away))))
 	c.osBoot += "+"
 	c.start(away, e.ProcessCrash())
-	if after, renamed := c.names(away), c.stores[away].Renamed(); after != before || len(renamed) > 0 {
+	if after, renamed := c.replicaIDs(away), c.stores[away].Rejoining(); after != before || len(renamed) > 0 {
 		t.Fatalf("names %v became %v: %v", before, after, renamed)
 	}
 	c.caughtUp(away)
 }
 
-// All machines are stopped and started anew at once: no memory is left, and
-// nothing is lost, because every stop kept what its log had promised.
+// All machines reboot at once. The saved tails hold every acknowledged entry.
 func TestAPlannedRebootOfAllMachinesLosesNothing(t *testing.T) {
 	c := newCluster(t, 4)
 	c.write(40)
-	before := c.names(1) + c.names(2) + c.names(3)
+	before := c.replicaIDs(1) + c.replicaIDs(2) + c.replicaIDs(3)
 	engines := map[ident.StoreID]*mem.Engine{}
 	for id := ident.StoreID(1); id <= 3; id++ {
 		engines[id] = c.end(id, (*Store).Close)
@@ -146,37 +143,35 @@ func TestAPlannedRebootOfAllMachinesLosesNothing(t *testing.T) {
 	for id, e := range engines {
 		c.start(id, e.ProcessCrash())
 	}
-	if after := c.names(1) + c.names(2) + c.names(3); after != before {
+	if after := c.replicaIDs(1) + c.replicaIDs(2) + c.replicaIDs(3); after != before {
 		t.Fatalf("names %v became %v", before, after)
 	}
 	c.expect(40)
 }
 
-// What a clean stop kept counts once: a life that came after it and lost its
-// log has promised more.
-func TestWhatACleanStopKeptCountsOnce(t *testing.T) {
+// A later boot has acknowledged more, so after a log loss it must not use the old tail.
+func TestSavedTailIsUsedOnlyOnce(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	c.reboot(1)
-	before := c.names(1)
+	before := c.replicaIDs(1)
 	c.loseLog(1)
-	if c.names(1) == before {
+	if c.replicaIDs(1) == before {
 		t.Fatalf("store 1 acts under the name %s, whose log is lost", before)
 	}
 }
 
-// A start that fails before it has said anything does not use up what the stop
-// before it kept.
-func TestAFailedStartAfterACleanStopCostsNoName(t *testing.T) {
+// A start that fails before its first message leaves the saved tails in place.
+func TestFailedStartAfterCleanStopKeepsReplicaIDs(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
-	before := c.names(1)
+	before := c.replicaIDs(1)
 	e := c.end(1, (*Store).Close).ProcessCrash()
 	local, err := OpenLocal(e, "boot", func() uint64 { return 1 }) // and then the process dies
 	c.must(err)
 	local.Close()
 	c.start(1, e.ProcessCrash())
-	if after := c.names(1); after != before {
+	if after := c.replicaIDs(1); after != before {
 		t.Fatalf("names %v became %v", before, after)
 	}
 }
@@ -189,7 +184,7 @@ func TestALogOnADiskOutlivesAPowerCutOfAllMachines(t *testing.T) {
 				c.config = func(s *Config) { s.Sync = sync }
 			})
 			c.write(40)
-			before := c.names(1) + c.names(2) + c.names(3)
+			before := c.replicaIDs(1) + c.replicaIDs(2) + c.replicaIDs(3)
 			engines := map[ident.StoreID]*mem.Engine{}
 			for id := ident.StoreID(1); id <= 3; id++ {
 				engines[id] = c.stop(id).MachineCrash(0)
@@ -199,7 +194,7 @@ func TestALogOnADiskOutlivesAPowerCutOfAllMachines(t *testing.T) {
 			for id, e := range engines {
 				c.start(id, e)
 			}
-			if after := c.names(1) + c.names(2) + c.names(3); after != before {
+			if after := c.replicaIDs(1) + c.replicaIDs(2) + c.replicaIDs(3); after != before {
 				t.Fatalf("names %v became %v", before, after)
 			}
 			c.expect(40)
@@ -207,13 +202,12 @@ func TestALogOnADiskOutlivesAPowerCutOfAllMachines(t *testing.T) {
 	}
 }
 
-// steadyTick is for tests that a leader must live through: its group waits for it
-// for half a second or more, not for a twentieth.
+// steadyTick keeps a leader stable: the election timeout is at least half a second.
 const steadyTick = 50 * time.Millisecond
 
 // With wal.sync=always whatever was answered is on the answering store's disk,
 // whatever becomes of all machines.
-func TestSyncAlwaysKeepsWhatWasAnswered(t *testing.T) {
+func TestSyncAlwaysKeepsAcknowledgedWrites(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) {
 		c.config = func(s *Config) { s.Sync, s.TickEvery = SyncAlways, steadyTick }
 	})
@@ -247,9 +241,9 @@ func (c *cluster) leader() ident.StoreID {
 	return leader
 }
 
-// What a replica was founded with is synced, and it says so even if nothing else
-// ever is: others may wait for it to remember its members (R23).
-func TestWhatAReplicaWasFoundedWithIsKnownToBeDurable(t *testing.T) {
+// A replica reports its initial state as durable even without a later sync, because a move may
+// wait for that (R23).
+func TestInitialStateIsReportedDurable(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) {
 		c.config = func(s *Config) { s.Sync = SyncNever }
 	})
@@ -260,7 +254,7 @@ func TestWhatAReplicaWasFoundedWithIsKnownToBeDurable(t *testing.T) {
 	}
 }
 
-func TestADepartingStoreGivesItsLeadershipsAwayAndFailsNoWrite(t *testing.T) {
+func TestDepartTransfersLeadershipsAndFailsNoWrite(t *testing.T) {
 	c := newClusterWith(t, 4, func(c *cluster) { c.config = func(s *Config) { s.TickEvery = steadyTick } })
 	c.write(8)
 	leader := c.leader()
@@ -309,17 +303,17 @@ func TestADepartingStoreGivesItsLeadershipsAwayAndFailsNoWrite(t *testing.T) {
 	})
 }
 
-func TestAReplicaOfASuspectDiskGivesItsNameUp(t *testing.T) {
+func TestReplicaOnSuspectDiskGetsANewID(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
-	before := c.names(1)
+	before := c.replicaIDs(1)
 	e := c.stop(1)
 	c.config = func(s *Config) { s.Suspect = errors.New("sequence 5 after 9") }
 	c.start(1, e.ProcessCrash())
-	if c.names(1) == before || !strings.Contains(fmt.Sprint(c.stores[1].Renamed()), "sequence 5 after 9") {
-		t.Fatalf("names %v, renamed %v", c.names(1), c.stores[1].Renamed())
+	if c.replicaIDs(1) == before || !strings.Contains(fmt.Sprint(c.stores[1].Rejoining()), "sequence 5 after 9") {
+		t.Fatalf("names %v, renamed %v", c.replicaIDs(1), c.stores[1].Rejoining())
 	}
-	c.settled()
+	c.awaitVoters()
 	c.expect(5)
 }
 
@@ -361,7 +355,7 @@ func TestWithoutSyncsLogsStayWithinTheirBound(t *testing.T) {
 	})
 	value := strings.Repeat("v", 64<<10)
 	for i := range 48 {
-		c.ask(1, putCall(fmt.Sprint("great", i), value))
+		c.ask(1, putCall(fmt.Sprint("large", i), value))
 	}
 	c.eventually("every log within its bound", func() bool {
 		for _, s := range c.stores {
@@ -371,7 +365,7 @@ func TestWithoutSyncsLogsStayWithinTheirBound(t *testing.T) {
 		}
 		return true
 	})
-	if a := c.ask(1, getCall("great0")); string(a.GetGet().GetValue()) != value {
+	if a := c.ask(1, getCall("large0")); string(a.GetGet().GetValue()) != value {
 		t.Fatal("a write is gone")
 	}
 }

@@ -12,48 +12,47 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// weighed is an engine that notes the greatest batch.
-type weighed struct {
+// batchSizeEngine records the size of the largest batch.
+type batchSizeEngine struct {
 	engine.Engine
 
 	greatest *atomic.Int64
 }
 
-func (e weighed) Commit(b engine.Batch, sync bool) error {
+func (e batchSizeEngine) Commit(b engine.Batch, sync bool) error {
 	e.greatest.Store(max(e.greatest.Load(), int64(b.Size())))
 	return e.Engine.Commit(b, sync)
 }
 
-// Small writes far behind the end of many keys make a great value each. No store has
-// all of them in memory at once: it would run out of it, and again after each start.
-func TestSmallWritesThatMakeGreatValuesAreCommittedInParts(t *testing.T) {
-	const keys, great = 80, 1 << 20
+// Small writes at high offsets each make a large value. A store that held all of them at once
+// would run out of memory, and again after each restart.
+func TestSmallWritesThatMakeLargeValuesAreCommittedInParts(t *testing.T) {
+	const keys, large = 80, 1 << 20
 	for _, shards := range []int{1, 10} {
 		var greatest atomic.Int64
 		c := newClusterWith(t, shards, func(c *cluster) {
-			c.workers, c.config = 1, func(c *Config) { c.Engine = weighed{c.Engine, &greatest} }
+			c.workers, c.config = 1, func(c *Config) { c.Engine = batchSizeEngine{c.Engine, &greatest} }
 		})
 		var writers sync.WaitGroup
 		for i := range keys {
 			writers.Go(func() {
 				r := &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: &kvpb.SetRangeRequest{
-					Key: fmt.Append(nil, i), Offset: great - 1, Value: []byte("v"),
+					Key: fmt.Append(nil, i), Offset: large - 1, Value: []byte("v"),
 				}}}
-				if a := c.ask(uint64(i%shards+1), r); a.GetSetRange().GetLength() != great {
+				if a := c.ask(uint64(i%shards+1), r); a.GetSetRange().GetLength() != large {
 					t.Error(a)
 				}
 			})
 		}
 		writers.Wait()
-		if most := int64(2*shard.MaxEffects + great); greatest.Load() > most {
+		if most := int64(2*shard.MaxEffects + large); greatest.Load() > most {
 			t.Errorf("%d shards: a batch had %d MiB, want at most %d", shards, greatest.Load()>>20, most>>20)
 		}
 	}
 }
 
-// What a machine would not do for the room that it takes is told to the client: whether
-// to come again, or with less.
-func TestWhoMakesTooMuchHearsWhatToDo(t *testing.T) {
+// A write refused for its size tells the client whether to retry or to send less.
+func TestOversizedWriteErrorNamesTheRemedy(t *testing.T) {
 	expire := command.Command{Kind: command.Expire}
 	batch := command.Command{Kind: command.Batch, Writes: []command.Command{expire}}
 	for _, c := range []struct {

@@ -17,8 +17,7 @@ func putFor(key, value string, ttl uint64) *kvpb.Request {
 	return r
 }
 
-// A record is shown with what is left of its life, then by nobody, and then it
-// is removed from every store.
+// A record is returned with its remaining TTL, then hidden, then removed from every store.
 func TestRecordsExpire(t *testing.T) {
 	c := newCluster(t, 1)
 	var put *kvpb.PutResponse
@@ -77,19 +76,19 @@ func TestStaleReads(t *testing.T) {
 
 // Records may expire as fast as they are written. Removing a few of them in each tick
 // would leave the others there, more and more.
-func TestWhatHasExpiredIsRemovedAsFastAsItExpires(t *testing.T) {
+func TestReapingKeepsUpWithExpiry(t *testing.T) {
 	const records = 2000
-	a := newAlone(t, 1, 66<<20, 1<<20)
+	a := newSingleStore(t, 1, 66<<20, 1<<20)
 	for i := range records {
 		r := putFor(fmt.Sprint("key", i), "v", 1)
 		r.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 		a.Submit(&Request{Call: r, Answer: func(*Request, *kvpb.Response) {}})
 	}
-	a.settle()
+	a.runUntilIdle()
 	time.Sleep(5 * time.Millisecond) // they expire
 	for range 2 {
-		a.hand.Tick()
-		a.settle()
+		a.driver.Tick()
+		a.runUntilIdle()
 	}
 	it, err := a.workers[0].byShard[0].view.Iterate(shard.DataBounds(nil, nil))
 	if err != nil {

@@ -82,7 +82,7 @@ func FuzzLocal(f *testing.F) {
 			return
 		}
 		defer l.Close()
-		_, _ = l.vouch()
+		_, _ = l.manifest()
 		rows, err := l.replicas()
 		if err != nil {
 			return
@@ -99,7 +99,7 @@ func FuzzLocal(f *testing.F) {
 		row := &localpb.Replica{Peer: 9, Shard: &metapb.Shard{Id: 7}}
 		for _, tail := range tails {
 			at := raftlog.Position{Index: tail.AppliedIndex, Term: tail.AppliedTerm}
-			kept, err := keptTail(row, tail, shard.State{Applied: at})
+			kept, err := logFromTail(row, tail, shard.State{Applied: at})
 			if err != nil {
 				continue
 			}

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// BenchmarkIdle measures what groups cost that nobody uses: 10,000 of them with
-// three replicas each, over the reference engine, in one process. Run it with
-// -benchtime 1x; it looks for ten seconds.
+// BenchmarkIdle measures 10,000 idle groups of three replicas for ten seconds, over the
+// reference engine in one process. Run it with -benchtime 1x.
 func BenchmarkIdle(b *testing.B) {
 	for _, groups := range []int{1_000, 10_000} {
 		b.Run(fmt.Sprintf("asleep/groups=%d", groups), func(b *testing.B) { benchmarkIdle(b, groups, 0) })
@@ -21,7 +20,7 @@ func benchmarkIdle(b *testing.B, groups, sleepAfter int) {
 	before := heap()
 	c := newClusterWith(b, 1, func(c *cluster) {
 		c.shards, c.fileBytes, c.budgetBytes = groups, 16<<20, 512<<20
-		c.config = func(config *Config) { config.TickEvery, config.SleepAfter = 50*time.Millisecond, sleepAfter }
+		c.config = func(config *Config) { config.TickEvery, config.QuiesceAfter = 50*time.Millisecond, sleepAfter }
 	})
 	settled := func() bool {
 		led, asleep := 0, 0
@@ -31,7 +30,7 @@ func benchmarkIdle(b *testing.B, groups, sleepAfter int) {
 					led++
 				}
 			}
-			asleep += int(s.sleepers.Load())
+			asleep += int(s.quiescedCount.Load())
 		}
 		return led == groups && (sleepAfter < 0 || asleep == 3*groups)
 	}

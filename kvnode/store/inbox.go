@@ -12,11 +12,23 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// event is something that happened to a worker's replicas: an answer to what
-// it asked for. Events are few, bounded by what was asked, and never refused.
-type event interface{ happen(w *worker) }
+// event is a notification that a worker handles on its own goroutine. Events are
+// bounded by the work in progress and never refused. One that holds a request or a view
+// also has a method abandon, which releases it if the store stops first. By source:
+//
+//	Store.Order   creation, discard, instruction, sealRequest
+//	Store         depart, unreachable
+//	applier       applied, created, dropped, expiredFound, snapshotInstalled
+//	recorder      damageCleared, spanRecorded, voteRecorded
+//	both of them  phaseReached, sealWritten
+//	log syncer    logSync, and after it imagePersisted, replies, spanWritten
+//	state syncer  stateSynced
+//	readers       expiryAwaited, leaseExpired
+//	proposals     expiryCommitted, raiseEnded, reaped
+//	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
+type event interface{ handle(w *worker) }
 
-// lanes are what waits for a worker's next turn.
+// lanes hold the input of one turn of a worker.
 type lanes struct {
 	events   []event
 	messages []transport.Envelope
@@ -24,12 +36,11 @@ type lanes struct {
 	ticked   bool
 }
 
-// inbox is the only way into a worker. Events are always taken; Raft messages
-// beyond the bound are dropped, since Raft sends again; requests beyond the
-// bound are refused.
+// inbox is the only way into a worker. It always accepts events. When it is full it drops Raft
+// messages, which Raft resends, and refuses requests.
 type inbox struct {
-	bell bell
-	// turnBytes is how much of great messages one turn takes.
+	signal signal
+	// turnBytes bounds the large messages of one turn.
 	turnBytes int
 
 	mu           sync.Mutex
@@ -45,26 +56,25 @@ const (
 	maxRequests     = 64 << 10
 )
 
-func newInbox(turnBytes int) inbox { return inbox{bell: newBell(), turnBytes: turnBytes} }
+func newInbox(turnBytes int) inbox { return inbox{signal: newSignal(), turnBytes: turnBytes} }
 
 func (b *inbox) post(events ...event) {
 	b.mu.Lock()
 	b.waiting.events = append(b.waiting.events, events...)
 	b.mu.Unlock()
-	b.bell.ring()
+	b.signal.notify()
 }
 
-// tick sets a flag, not a count: ticks that a busy worker missed are lost,
-// because time that it could not act in must not count against its peers
-// (R17).
+// tick sets a flag instead of counting. A busy worker loses ticks, because the time in which
+// it could not process messages must not time out its peers (R17).
 func (b *inbox) tick() {
 	b.mu.Lock()
 	b.waiting.ticked = true
 	b.mu.Unlock()
-	b.bell.ring()
+	b.signal.notify()
 }
 
-// deliver takes messages and returns how many it dropped.
+// deliver queues messages and returns how many it dropped.
 func (b *inbox) deliver(messages []transport.Envelope) (dropped int) {
 	b.mu.Lock()
 	for i := range messages {
@@ -77,11 +87,11 @@ func (b *inbox) deliver(messages []transport.Envelope) (dropped int) {
 		b.waiting.messages = append(b.waiting.messages, messages[i])
 	}
 	b.mu.Unlock()
-	b.bell.ring()
+	b.signal.notify()
 	return dropped
 }
 
-// submit takes requests and returns those it refuses.
+// submit queues requests and returns those it refuses.
 func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	b.mu.Lock()
 	room := max(0, maxRequests-len(b.waiting.requests))
@@ -93,12 +103,12 @@ func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	}
 	b.waiting.requests = append(b.waiting.requests, requests...)
 	b.mu.Unlock()
-	b.bell.ring()
+	b.signal.notify()
 	return refused
 }
 
-// drain swaps what waits into l, whose memory serves the next turn, but for
-// messages that would take that turn too long.
+// drain swaps the waiting input with l, reusing its memory. Large messages beyond turnBytes
+// stay queued.
 func (b *inbox) drain(l *lanes) {
 	*l = lanes{events: spare.Reset(l.events), messages: spare.Reset(l.messages), requests: spare.Reset(l.requests)}
 	b.mu.Lock()
@@ -108,24 +118,23 @@ func (b *inbox) drain(l *lanes) {
 		b.messageBytes = 0
 		return
 	}
-	b.putOff(l)
+	b.deferLarge(l)
 	if len(b.waiting.messages) > 0 {
-		b.bell.ring()
+		b.signal.notify()
 	}
 }
 
-// putOff leaves great messages, by which followers catch up, to later turns, once
-// this one has enough of them. Those of a shard stay in their order, or raft would
-// take one for lost; but a heartbeat never waits, or the shard would take its leader
-// for lost.
-func (b *inbox) putOff(l *lanes) {
+// deferLarge leaves large catch-up messages beyond turnBytes for later turns. A shard's
+// messages stay in order, or Raft would treat one as lost. Heartbeats are never deferred, or
+// the follower would start an election.
+func (b *inbox) deferLarge(l *lanes) {
 	taken, left, little := 0, 0, b.turnBytes/16
 	late := map[ident.ShardID]bool{}
 	now := l.messages[:0]
 	for _, m := range l.messages {
 		size := m.Message.Size()
-		great := size > little && taken > 0 && taken+size > b.turnBytes
-		if (great || late[m.Shard]) && m.Message.Type != raftpb.MsgHeartbeat {
+		large := size > little && taken > 0 && taken+size > b.turnBytes
+		if (large || late[m.Shard]) && m.Message.Type != raftpb.MsgHeartbeat {
 			late[m.Shard] = true
 			b.waiting.messages = append(b.waiting.messages, m)
 			left += size
@@ -140,14 +149,13 @@ func (b *inbox) putOff(l *lanes) {
 	l.messages, b.messageBytes = now, left
 }
 
-// takeFinished takes out what says that a replica is founded, or stands at
-// another state, and leaves the rest.
-func (b *inbox) takeFinished() (all []event) {
+// extractFinished removes and returns the created and snapshotInstalled events.
+func (b *inbox) extractFinished() (all []event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting.events = slices.DeleteFunc(b.waiting.events, func(e event) bool {
 		switch e.(type) {
-		case *founded, *installed:
+		case *created, *snapshotInstalled:
 			all = append(all, e)
 			return true
 		}
@@ -163,25 +171,24 @@ func (b *inbox) close() {
 	b.mu.Unlock()
 }
 
-// mailbox is the way into a loop that takes only one kind of thing. Its bound
-// is what the senders may have outstanding.
+// mailbox is the queue of a loop with one kind of input. Its senders bound it.
 type mailbox[T any] struct {
-	bell bell
+	signal signal
 
 	mu    sync.Mutex
 	items []T
 }
 
-func newMailbox[T any]() mailbox[T] { return mailbox[T]{bell: newBell()} }
+func newMailbox[T any]() mailbox[T] { return mailbox[T]{signal: newSignal()} }
 
 func (m *mailbox[T]) post(items ...T) {
 	m.mu.Lock()
 	m.items = append(m.items, items...)
 	m.mu.Unlock()
-	m.bell.ring()
+	m.signal.notify()
 }
 
-// drain swaps what waits with former, whose memory serves the next turn.
+// drain returns the waiting items and reuses the memory of former.
 func (m *mailbox[T]) drain(former []T) []T {
 	former = spare.Reset(former)
 	m.mu.Lock()
@@ -191,20 +198,20 @@ func (m *mailbox[T]) drain(former []T) []T {
 	return items
 }
 
-// bell wakes a loop. Rings before the next wait count as one.
-type bell chan struct{}
+// signal wakes a loop. Notifications before the next wait count as one.
+type signal chan struct{}
 
-func newBell() bell { return make(bell, 1) }
+func newSignal() signal { return make(signal, 1) }
 
-func (b bell) ring() {
+func (b signal) notify() {
 	select {
 	case b <- struct{}{}:
 	default:
 	}
 }
 
-// wait reports whether the loop shall go on.
-func (b bell) wait(ctx context.Context) bool {
+// wait blocks until a notification. It returns false when ctx ends.
+func (b signal) wait(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false

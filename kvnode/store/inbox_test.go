@@ -1,6 +1,10 @@
 package store
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -18,16 +22,16 @@ func appending(id ident.ShardID, index uint64, bytes int) transport.Envelope {
 
 // Shard 1 catches up from megabytes. Shard 2 gets what is written now, and does not
 // wait for that.
-func TestWhoCatchesUpHoldsNobodyUp(t *testing.T) {
-	const turnBytes, great, little, messages = 300_000, 90_000, 100, 20
+func TestCatchUpDoesNotDelayOtherShards(t *testing.T) {
+	const turnBytes, large, little, messages = 300_000, 90_000, 100, 20
 	b := newInbox(turnBytes)
 	for i := range uint64(messages) {
-		b.deliver([]transport.Envelope{appending(1, i, great), appending(2, i, little)})
+		b.deliver([]transport.Envelope{appending(1, i, large), appending(2, i, little)})
 	}
 	b.deliver([]transport.Envelope{appending(1, messages, little), {Shard: 1, Message: raftpb.Message{Type: raftpb.MsgHeartbeat}}})
 	var l lanes
 	next, turns := map[ident.ShardID]uint64{}, 0
-	for ; b.rung(); turns++ {
+	for ; b.signaled(); turns++ {
 		b.drain(&l)
 		bytes, beats := 0, 0
 		for _, m := range l.messages {
@@ -53,7 +57,7 @@ func TestWhoCatchesUpHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-func TestAMessageThatIsGreaterThanATurnComesAlone(t *testing.T) {
+func TestMessageAboveTurnBytesIsDeliveredAlone(t *testing.T) {
 	b := newInbox(1000)
 	b.deliver([]transport.Envelope{appending(1, 0, 2000), appending(2, 0, 2000)})
 	var l lanes
@@ -64,5 +68,29 @@ func TestAMessageThatIsGreaterThanATurnComesAlone(t *testing.T) {
 	}
 }
 
-// rung reports whether the bell was rung since the last time.
-func (b *inbox) rung() bool { return turn(b.bell, func() {}) }
+// signaled reports whether the inbox was notified since the last call.
+func (b *inbox) signaled() bool { return runIfSignaled(b.signal, func() {}) }
+
+func TestCommentListsEveryEvent(t *testing.T) {
+	files, _ := filepath.Glob("*.go")
+	var source []byte
+	for _, name := range files {
+		if !strings.HasSuffix(name, "_test.go") {
+			text, err := os.ReadFile(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			source = append(source, text...)
+		}
+	}
+	list := regexp.MustCompile(`(?s)By source:.*?type event `).Find(source)
+	events := regexp.MustCompile(`(\w+)\) handle\(`).FindAllSubmatch(source, -1)
+	if len(events) == 0 {
+		t.Fatal("no event found")
+	}
+	for _, e := range events {
+		if !regexp.MustCompile(` ` + string(e[1]) + `[,\n]`).Match(list) {
+			t.Errorf("the comment of type event lacks %s", e[1])
+		}
+	}
+}

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-func (c *Config) timeLeases() {
+func (c *Config) configureLeases() {
 	if c.Boottime == nil {
 		c.Boottime = boottime
 	}
@@ -16,8 +16,7 @@ func (c *Config) timeLeases() {
 	}
 }
 
-// boottime is the kernel's clock that goes on while the machine sleeps, and
-// that nobody sets: a lease must not last longer for a nap.
+// boottime is monotonic and runs during suspend, so a suspend cannot extend a lease.
 func boottime() shard.Instant {
 	var t unix.Timespec
 	err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t)
@@ -25,18 +24,18 @@ func boottime() shard.Instant {
 	return shard.Instant(t.Nano())
 }
 
-// show answers reads with what was found. Those that were served under a lease
-// are shown only if it holds now, after the reading (R17); the others go back
-// for a round. The untimely ones show nothing yet.
-func show(batch []*Request) {
+// respond answers reads with their results. A lease must still hold now, after the value was
+// read (R17); otherwise the read falls back to ReadIndex. A read with a pending expiry is
+// retried later.
+func respond(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)
-	var late lapsed
+	var late leaseExpired
 	leased := 0
 	for _, r := range batch {
-		if r.found == untimely {
+		if r.found == expiryPending {
 			r.found = nil
-			r.awaitTime()
+			r.awaitExpiry()
 			continue
 		}
 		if lease := r.read.Lease; lease != nil {
@@ -49,29 +48,28 @@ func show(batch []*Request) {
 			}
 		}
 		found := r.found
-		r.found = nil // the request may be kept for as long as others that came with it
+		r.found = nil // the request stays reachable as long as its batch does
 		r.answer(found)
 	}
-	s.meter.read(leased-len(late), len(late))
+	s.metrics.read(leased-len(late), len(late))
 	if len(late) > 0 {
 		s.workerOf(late[0].shard()).inbox.post(late)
 	}
 }
 
-// lapsed are reads of one shard whose lease ended before they were done.
-type lapsed []*Request
+// leaseExpired holds reads of one shard whose lease ended before they finished.
+type leaseExpired []*Request
 
-func (e lapsed) happen(w *worker) {
+func (e leaseExpired) handle(w *worker) {
 	for _, r := range e {
-		r.found, r.at = nil, instant{}
-		r.read = shard.Read{Done: readDone, Owner: r, Lapsed: true}
+		r.found, r.at = nil, readTime{}
+		r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
 		r.hosted.replica.Read(&r.read)
 	}
 	w.touch(e[0].hosted)
 }
 
-// abandon answers when the store stops.
-func (e lapsed) abandon() {
+func (e leaseExpired) abandon() {
 	for _, r := range e {
 		r.refuse(r.store.shuttingDown(r.shard()))
 	}

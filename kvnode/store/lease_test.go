@@ -65,9 +65,8 @@ func TestALeaderServesReadsUnderALease(t *testing.T) {
 	})
 }
 
-// Whoever stood still between the look at the lease and the reading must not
-// answer: a minute passes after the worker has looked.
-func TestAReadThatOutlivesItsLeaseGoesBackForARound(t *testing.T) {
+// A minute passes between the worker's lease check and the read.
+func TestReadFallsBackToReadIndexWhenItsLeaseExpires(t *testing.T) {
 	c, countdown := leased(t, 1)
 	c.ask(1, putCall("k", "v"))
 	c.eventually("a read comes back", func() bool {
@@ -78,38 +77,38 @@ func TestAReadThatOutlivesItsLeaseGoesBackForARound(t *testing.T) {
 	})
 }
 
-func TestAStoreHoldsItsClusterToItsLeases(t *testing.T) {
+func TestLeaseSettingCannotChangeAfterAdmission(t *testing.T) {
 	local, err := OpenLocal(mem.New(mem.Options{}), "boot", rand.Uint64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer local.Close()
-	if err := local.SettleReads(&metapb.Reads{Lease: true}); err != nil {
+	if err := local.SetReads(&metapb.Reads{Lease: true}); err != nil {
 		t.Fatal(err)
 	}
 	if err := local.Admit(7, 1); err != nil || !local.Leases() {
 		t.Fatal(err, local.Leases())
 	}
-	if err := local.SettleReads(&metapb.Reads{Lease: true}); err != nil {
+	if err := local.SetReads(&metapb.Reads{Lease: true}); err != nil {
 		t.Error(err)
 	}
-	if err := local.SettleReads(nil); err == nil || !strings.Contains(err.Error(), "reads.lease") {
+	if err := local.SetReads(nil); err == nil || !strings.Contains(err.Error(), "reads.lease") {
 		t.Errorf("another setting: %v", err)
 	}
 }
 
 // A store that comes back opens its log while the placement driver admits it.
-func TestWhatWasSettledIsReadWhileItIsConfirmed(t *testing.T) {
+func TestSettingsCanBeReadDuringReadmission(t *testing.T) {
 	local, err := OpenLocal(mem.New(mem.Options{}), "boot", rand.Uint64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer local.Close()
-	if err := errors.Join(local.Settle(nil), local.SettleReads(nil), local.Admit(1, 1)); err != nil {
+	if err := errors.Join(local.SetDurability(nil), local.SetReads(nil), local.Admit(1, 1)); err != nil {
 		t.Fatal(err)
 	}
 	confirmed := make(chan error)
-	go func() { confirmed <- errors.Join(local.Settle(nil), local.SettleReads(nil)) }()
+	go func() { confirmed <- errors.Join(local.SetDurability(nil), local.SetReads(nil)) }()
 	if local.Leases() || local.Durability().RaftLog != metapb.RaftLog_RAFT_LOG_MEMORY {
 		t.Error("it was settled otherwise")
 	}

@@ -63,7 +63,7 @@ func (w *worker) raiseLevels() {
 
 // membersSupport reports whether the stores of all other members, learners
 // included, have reported a level in a handshake.
-func (s *Store) membersSupport(h *hosted, l level.Level) bool {
+func (s *Store) membersSupport(h *replicaHandle, l level.Level) bool {
 	conf := h.replica.Configuration()
 	for _, member := range conf.Members() {
 		if store := member.Store(); store != s.config.Store && s.config.PeerLevel(store) < l {
@@ -75,19 +75,19 @@ func (s *Store) membersSupport(h *hosted, l level.Level) bool {
 
 // raiseEnded reports that a RaiseLevel proposal was applied or failed. The
 // shard's level shows which, and a failed one is proposed again.
-type raiseEnded struct{ hosted *hosted }
+type raiseEnded struct{ hosted *replicaHandle }
 
-func (e raiseEnded) happen(*worker) { e.hosted.raising = false }
+func (e raiseEnded) handle(*worker) { e.hosted.raising = false }
 
 // checkLevel refuses a command above the shard's level before it reaches the log (L4).
-func (h *hosted) checkLevel(c *command.Command) *kvpb.ErrorDetail {
+func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if needed := c.Level(); needed > h.level.load() {
 		return aboveLevel(h, needed)
 	}
 	return nil
 }
 
-func aboveLevel(h *hosted, needed level.Level) *kvpb.ErrorDetail {
+func aboveLevel(h *replicaHandle, needed level.Level) *kvpb.ErrorDetail {
 	return refused(kvpb.Reason_REASON_UNIMPLEMENTED, h.shard,
 		"the request needs feature level %d, and shard %v is at level %d: `miructl cluster level` shows what blocks the raise",
 		needed, h.shard, h.level.load())

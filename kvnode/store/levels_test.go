@@ -44,7 +44,7 @@ func TestTheStateAtABoundaryIsStoredHoweverBatchesAreCut(t *testing.T) {
 		h := newMachine(t, e, 1)
 		stored := &storedStates{Engine: e, view: h.view}
 		zero := func() float64 { return 0 }
-		s := &Store{meter: newMeter(nil, zero, zero), config: Config{
+		s := &Store{metrics: newMetrics(nil, zero, zero), config: Config{
 			Engine: stored, TurnBytes: rapid.IntRange(1, 2000).Draw(rt, "batch bytes"), Fault: func(err error) { rt.Error(err) },
 		}}
 		a := newApplier(s, newWorker(s, 0))
@@ -54,9 +54,9 @@ func TestTheStateAtABoundaryIsStoredHoweverBatchesAreCut(t *testing.T) {
 			if index == boundary {
 				entry.Data = raiseCommand().AppendTo(command.AppendHeader(nil, command.Header{Count: 1, Level: level.Newest, Boundary: true}))
 			}
-			a.take(job{hosted: h, run: shard.Apply{Entries: []raftpb.Entry{entry}}})
+			a.enqueue(job{hosted: h, run: shard.Apply{Entries: []raftpb.Entry{entry}}})
 			if index == entries || rapid.Bool().Draw(rt, "cut") {
-				a.turn()
+				a.runOnce()
 			}
 		}
 		at := slices.IndexFunc(stored.states, func(s shard.State) bool { return s.Level == level.Newest })
@@ -67,7 +67,7 @@ func TestTheStateAtABoundaryIsStoredHoweverBatchesAreCut(t *testing.T) {
 }
 
 func TestACommandAboveTheShardsLevelIsRefusedWithBothLevels(t *testing.T) {
-	h := &hosted{shard: 7}
+	h := &replicaHandle{shard: 7}
 	d := h.checkLevel(raiseCommand())
 	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(d.GetMessage(), "level 2, and shard 7 is at level 1") {
 		t.Errorf("at level 1: %v", d)

@@ -40,10 +40,10 @@ type lifecycle struct {
 	shard           ident.ShardID
 	phase, previous phase
 	reported
-	// want is set while a sealed replica waits for a snapshot.
-	want *want
+	// request is set while a sealed replica waits for a snapshot.
+	request *snapshotRequest
 	// incoming is the snapshot being received. It may outlast the replica.
-	incoming *reception
+	incoming *incomingSnapshot
 }
 
 // reported is what the store reports of a replica; at most one field is set. A
@@ -51,8 +51,8 @@ type lifecycle struct {
 // phase is reported only once it is durable (S3).
 type reported struct {
 	reserved *localpb.Replica
-	running  *hosted
-	sealed   *dormant
+	running  *replicaHandle
+	sealed   *sealedReplica
 }
 
 // busy reports whether a change of the replica is being written.
@@ -84,13 +84,13 @@ func (s *Store) prune(l *lifecycle) {
 	}
 }
 
-// setWant starts or, with nil, ends the wait for a snapshot. The caller holds s.mu.
-func (s *Store) setWant(l *lifecycle, x *want) {
-	if l.want != nil {
-		s.wantCount--
+// setRequest starts or, with nil, ends the wait for a snapshot. The caller holds s.mu.
+func (s *Store) setRequest(l *lifecycle, x *snapshotRequest) {
+	if l.request != nil {
+		s.requestCount--
 	}
-	if l.want = x; x != nil {
-		s.wantCount++
+	if l.request = x; x != nil {
+		s.requestCount++
 	}
 }
 
@@ -108,10 +108,10 @@ type phaseReached struct {
 	reported
 }
 
-func (e phaseReached) happen(w *worker) {
+func (e phaseReached) handle(w *worker) {
 	w.store.update(e.shard, func(l *lifecycle) {
 		l.reported = e.reported
-		w.store.setWant(l, nil)
+		w.store.setRequest(l, nil)
 		w.store.become(l, e.phase)
 	})
 	w.store.changed()

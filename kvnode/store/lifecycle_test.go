@@ -10,7 +10,7 @@ import (
 )
 
 // randomOrder returns an instruction that may change the lifecycle of shard 1.
-func (a *alone) randomOrder(random *rand.Rand) *pdpb.Order {
+func (a *singleStore) randomOrder(random *rand.Rand) *pdpb.Order {
 	var peer uint64
 	for _, r := range a.Report() {
 		peer = r.Peer
@@ -34,9 +34,9 @@ func (a *alone) randomOrder(random *rand.Rand) *pdpb.Order {
 // Instructions arrive between any two steps of the loops. No sequence may cause
 // a forbidden transition, or a report that the catalogue does not back (S2, S3).
 func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
-	a := newAlone(t, 1, 64<<20, 8<<20)
+	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	random := rand.New(rand.NewPCG(1, 2))
-	steps := []func(){func() { a.hand.Turn(0) }, func() { a.hand.Apply(0) }, func() { a.hand.Record() }}
+	steps := []func(){func() { a.driver.Work(0) }, func() { a.driver.Apply(0) }, func() { a.driver.Record() }}
 	for round := range 3000 {
 		for range 4 {
 			a.Order(a.randomOrder(random))
@@ -44,21 +44,21 @@ func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
 				steps[random.IntN(len(steps))]()
 			}
 		}
-		a.settle()
+		a.runUntilIdle()
 		rows, err := a.config.Local.replicas()
 		reports := a.Report()
 		if err != nil || len(rows) != len(reports) ||
 			len(rows) == 1 && (rows[0].Peer != reports[0].Peer || (rows[0].Seal == nil) != (reports[0].Sealed == nil)) {
 			t.Fatalf("round %d: the store reports %v, the catalogue has %v, error %v", round, reports, rows, err)
 		}
-		if l := a.lifecycleOf(1); l.busy() || len(a.replicas) != len(rows) || (l.want == nil) != (a.wantCount == 0) {
-			t.Fatalf("round %d: %d records and %d wants remain: %+v", round, len(a.replicas), a.wantCount, l)
+		if l := a.lifecycleOf(1); l.busy() || len(a.replicas) != len(rows) || (l.request == nil) != (a.requestCount == 0) {
+			t.Fatalf("round %d: %d records and %d wants remain: %+v", round, len(a.replicas), a.requestCount, l)
 		}
 	}
 }
 
 func TestForbiddenTransitionStopsTheStore(t *testing.T) {
-	a := newAlone(t, 1, 64<<20, 8<<20)
+	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	defer func() {
 		if got, _ := recover().(string); !strings.Contains(got, "is running and cannot become reserved") {
 			t.Errorf("panic %q", got)

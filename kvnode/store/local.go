@@ -14,11 +14,10 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// localFormat is the format of every record in the local space. A store
-// refuses a newer one by name.
+// localFormat is the format of every record in the local space. Newer ones are refused.
 const localFormat = 1
 
-// The local space holds what belongs to the store and not to a shard.
+// The local space holds the store's own records.
 var (
 	identityKey  = []byte("identity")
 	bootKey      = []byte("boot")
@@ -55,14 +54,13 @@ type Local struct {
 
 	Identity *localpb.Identity
 	Boot     *localpb.Boot
-	// Former is the boot record of the last life that took up the logs, nil if none
-	// did. One that ended before has noted nothing of what a loss of power took.
+	// Former is the last boot that resumed the logs, nil if none did. A boot that ended earlier
+	// has not recorded the damage of a power loss.
 	Former *localpb.Boot
 }
 
-// OpenLocal reads the local space, makes its identity if it has none, and
-// begins a new boot: it is synced before anybody can hear of this life (R1).
-// Random draws a directory id and nonces.
+// OpenLocal reads the local space, creates an identity if there is none, and syncs a new boot
+// record before any message is sent (R1). Random draws the directory ID and nonces.
 func OpenLocal(e engine.Engine, osBootID string, random func() uint64) (*Local, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -98,7 +96,7 @@ func (l *Local) begin(osBootID string, random func() uint64) error {
 	}
 	l.Boot = &localpb.Boot{Format: localFormat, Boot: l.Boot.GetBoot() + 1, Nonce: random(), OsBootId: osBootID}
 	if l.Boot.Boot > ident.MaxBoot {
-		return fmt.Errorf("this directory was started %d times; names for its replicas have run out: start the store on an empty directory", ident.MaxBoot)
+		return fmt.Errorf("this directory was started %d times; its replica IDs are exhausted: start the store on an empty directory", ident.MaxBoot)
 	}
 	put(b, bootKey, l.Boot)
 	if err := l.engine.Commit(b, true); err != nil {
@@ -107,8 +105,7 @@ func (l *Local) begin(osBootID string, random func() uint64) error {
 	return nil
 }
 
-// readFormer finds the last life that took up the logs. Former versions did not note
-// which one that was, and took it for the last of all.
+// readFormer finds the last boot that resumed the logs, by default the previous one.
 func (l *Local) readFormer(b engine.Batch) error {
 	l.Former = &localpb.Boot{}
 	known, err := l.read(formerKey, l.Former)
@@ -119,21 +116,21 @@ func (l *Local) readFormer(b engine.Batch) error {
 	return err
 }
 
-// putTakenUp notes that this life has taken up the logs, and what they have lost.
-func (l *Local) putTakenUp(b engine.Batch) { put(b, formerKey, l.Boot) }
+// putResumed records that this boot has resumed the logs and noted their damage.
+func (l *Local) putResumed(b engine.Batch) { put(b, formerKey, l.Boot) }
 
 // Close releases the local space.
 func (l *Local) Close() { l.view.Release() }
 
-// Admit keeps the ids that the placement driver gave.
+// Admit persists the IDs that the placement driver assigned.
 func (l *Local) Admit(cluster ident.ClusterID, store ident.StoreID) error {
 	l.Identity.Cluster, l.Identity.Store = uint64(cluster), uint64(store)
 	return l.save(identityKey, l.Identity, true)
 }
 
-// Settle takes in what the cluster withstands; Admit keeps it. It refuses to
-// change what a store was admitted with, because stores relied on that.
-func (l *Local) Settle(d *metapb.Durability) error {
+// SetDurability sets the cluster's durability; Admit persists it. It cannot change after
+// admission, because other stores rely on it.
+func (l *Local) SetDurability(d *metapb.Durability) error {
 	d = d.Settled()
 	switch {
 	case l.Identity.Store == 0:
@@ -142,12 +139,12 @@ func (l *Local) Settle(d *metapb.Durability) error {
 		return fmt.Errorf("the placement driver says that the cluster's durability is {%v}, and this store was admitted to one with {%v}: "+
 			"the placement driver's data was replaced; restore it, or start the store on an empty directory", d, l.Durability())
 	}
-	return nil // what it was admitted with is being read by now, and stays
+	return nil // no write: other goroutines already read the setting
 }
 
-// SettleReads takes in how the cluster serves reads; Admit keeps it. Leases
-// rest on what all stores do, so it never changes.
-func (l *Local) SettleReads(r *metapb.Reads) error {
+// SetReads sets the cluster's read mode; Admit persists it. It cannot change after admission,
+// because leases depend on all stores.
+func (l *Local) SetReads(r *metapb.Reads) error {
 	switch {
 	case l.Identity.Store == 0:
 		l.Identity.Reads = r
@@ -161,29 +158,29 @@ func (l *Local) SettleReads(r *metapb.Reads) error {
 // Leases reports whether leaders serve reads under leases.
 func (l *Local) Leases() bool { return l.Identity.Reads.GetLease() }
 
-// Durability is what the cluster withstands, no field unspecified.
+// Durability returns the cluster's durability with defaults filled in.
 func (l *Local) Durability() *metapb.Durability { return l.Identity.Durability.Settled() }
 
-// SaveAddresses keeps where the cluster's stores are.
+// SaveAddresses persists the addresses of the cluster's stores.
 func (l *Local) SaveAddresses(a *localpb.Addresses) error {
 	a.Format = localFormat
 	return l.save(addressesKey, a, false)
 }
 
-// Addresses is where the cluster's stores were last.
+// Addresses returns the last saved addresses.
 func (l *Local) Addresses() (*localpb.Addresses, error) {
 	a := &localpb.Addresses{}
 	_, err := l.read(addressesKey, a)
 	return a, err
 }
 
-// SaveLife keeps the newest life seen of another store.
+// SaveLife persists the newest known boot of another store.
 func (l *Local) SaveLife(store ident.StoreID, boot ident.Boot, nonce uint64) error {
 	life := &localpb.Life{Format: localFormat, Boot: uint64(boot), Nonce: nonce}
 	return l.save(numberedKey(lifePrefix, uint64(store)), life, true)
 }
 
-// Lives are the newest lives seen of other stores.
+// Lives returns the newest known boots of other stores.
 func (l *Local) Lives() (map[ident.StoreID]*localpb.Life, error) {
 	lives := map[ident.StoreID]*localpb.Life{}
 	err := l.each(lifePrefix, func(number uint64, value []byte) error {
@@ -204,7 +201,7 @@ func (l *Local) replicas() ([]*localpb.Replica, error) {
 			return err
 		}
 		if row.GetShard().GetId() != number || number == 0 {
-			return fmt.Errorf("it stands under shard %d and is that of shard %d", number, row.GetShard().GetId())
+			return fmt.Errorf("its key is for shard %d, but its value is for shard %d", number, row.GetShard().GetId())
 		}
 		return nil
 	})
@@ -216,7 +213,7 @@ func putReplica(b engine.Batch, row *localpb.Replica) {
 	put(b, numberedKey(replicaPrefix, row.Shard.Id), row)
 }
 
-// dropReplica removes all that the store keeps of a replica beside its space.
+// dropReplica deletes a replica's catalogue row, vote and tail.
 func dropReplica(b engine.Batch, shard ident.ShardID) {
 	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix} {
 		b.Delete(engine.Local, numberedKey(prefix, uint64(shard)))
@@ -248,7 +245,7 @@ func dropDamage(b engine.Batch, shard ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(damagePrefix, uint64(shard)))
 }
 
-// damages reads what lost logs took with them.
+// damages reads the damage records.
 func (l *Local) damages() (map[ident.ShardID]*localpb.Damage, error) {
 	damages := map[ident.ShardID]*localpb.Damage{}
 	err := l.each(damagePrefix, func(number uint64, value []byte) error {
@@ -264,7 +261,7 @@ func putTail(b engine.Batch, shard ident.ShardID, t *localpb.Tail) {
 	put(b, numberedKey(tailPrefix, uint64(shard)), t)
 }
 
-// tails reads what a clean stop kept.
+// tails reads the log tails that a clean stop saved.
 func (l *Local) tails() (map[ident.ShardID]*localpb.Tail, error) {
 	tails := map[ident.ShardID]*localpb.Tail{}
 	err := l.each(tailPrefix, func(number uint64, value []byte) error {
@@ -275,7 +272,7 @@ func (l *Local) tails() (map[ident.ShardID]*localpb.Tail, error) {
 	return tails, err
 }
 
-// dropTails removes what a clean stop kept: it is used up.
+// dropTails deletes the saved tails, which must be used only once.
 func (l *Local) dropTails(b engine.Batch) error {
 	return l.each(tailPrefix, func(number uint64, _ []byte) error {
 		b.Delete(engine.Local, numberedKey(tailPrefix, number))
@@ -283,15 +280,15 @@ func (l *Local) dropTails(b engine.Batch) error {
 	})
 }
 
-// vouch reads the store's record of its segments; the zero one names none.
-func (l *Local) vouch() (segment.Vouch, error) {
+// manifest reads the list of valid segment files, empty if there is none.
+func (l *Local) manifest() (segment.Vouch, error) {
 	value, ok, err := l.view.Get(segmentsKey)
 	if err != nil || !ok {
 		return segment.Vouch{}, err
 	}
 	v, err := segment.DecodeVouch(value)
 	if err != nil {
-		return v, fmt.Errorf("the record of the log's files: %w", err)
+		return v, fmt.Errorf("the manifest of the log files: %w", err)
 	}
 	return v, nil
 }

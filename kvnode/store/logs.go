@@ -9,54 +9,47 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// logs are a worker's segment files and what it owes them: frames, images of
-// replicas that pin old files, and the record of which files there are.
+// logs holds a worker's segment files and the writes pending for them.
 type logs struct {
 	writer *segment.Writer
-	// stuck says that frames could not be published yet. Replicas stand still
-	// until they are.
+	// stuck is set while frames cannot be published. The replicas are paused meanwhile.
 	stuck bool
-	// taken are the bytes that this turn let in.
-	taken int64
-	// moved says that the logs may have to give or can give memory: something
-	// was written or made durable. Otherwise a turn need not look at each of
-	// them, for most sleep.
-	moved bool
-	// heavy says that the logs take more memory than they may, and nothing of
-	// them may be forgotten.
-	heavy bool
-	// disk says that what is written counts only when it is synced. Behind
-	// happens after the next sync; keeping says that one is under way.
-	disk    bool
-	keeping bool
-	behind  []event
-	// gone are the last frames of replicas that were discarded, to be written
-	// when there is room.
-	gone []raftlog.Frame
-	// scarceTicks is for how long the room has been below scarceBytes.
-	scarceTicks int
-	errors      logErrors
+	// admitted counts the bytes accepted in this turn.
+	admitted int64
+	// changed is set after a write or a sync. Otherwise a turn skips compaction, which would visit
+	// every quiesced replica.
+	changed bool
+	// overLimit is set while the logs exceed their memory and cannot be compacted.
+	overLimit bool
+	// disk is set if frames count only once synced. Then syncing marks a sync in progress, and
+	// afterSync waits for the next one.
+	disk      bool
+	syncing   bool
+	afterSync []event
+	// tombstones are the final frames of discarded replicas, written when there is room.
+	tombstones []raftlog.Frame
+	// lowRoomTicks counts how long the room has been below minRoomBytes.
+	lowRoomTicks int
+	errors       logErrors
 }
 
-// scarceBytes is the room below which a worker takes nothing more into its
-// logs that it can still refuse: twice what one turn may bring.
-const scarceBytes = 4 << 20
+// minRoomBytes is the room below which a worker refuses new entries: twice one turn's input.
+const minRoomBytes = 4 << 20
 
 func (l *logs) write(frames []raftlog.Frame) error {
 	if len(frames) == 0 {
 		return nil
 	}
-	l.moved = true
+	l.changed = true
 	return l.writer.Write(frames)
 }
 
-// take lets something of that size in, unless the log is about to have no
-// room for what was let in already.
-func (l *logs) take(bytes int) bool {
-	if l.heavy || l.writer.Room()-l.taken < scarceBytes {
+// admit accepts bytes unless the log needs its room for entries already accepted.
+func (l *logs) admit(bytes int) bool {
+	if l.overLimit || l.writer.Room()-l.admitted < minRoomBytes {
 		return false
 	}
-	l.taken += int64(bytes)
+	l.admitted += int64(bytes)
 	return true
 }
 
@@ -66,24 +59,23 @@ func (l *logs) close() {
 	}
 }
 
-// keepLogs keeps the logs within their bounds: in memory by forgetting the
-// oldest entries of the greatest logs, in the segments by moving what pins the
-// oldest file out of it.
-func (w *worker) keepLogs() {
+// maintainLogs bounds the logs: in memory it compacts the largest, and in the segments it
+// moves replicas out of the oldest file.
+func (w *worker) maintainLogs() {
 	w.compact()
-	w.forgetGone()
+	w.writeTombstones()
 	w.freeOldest()
 	span, changed, err := w.logs.writer.Tend()
 	w.logs.errors.set(addFile, err)
 	if changed {
-		w.whenKept(spanWritten{span})
+		w.whenPersisted(spanWritten{span})
 	}
 }
 
-// images stand for all that is kept of the worker's replicas. The last life may have
-// had more room for it: fewer workers shared it, or the store was to keep more.
+// images returns the whole log of each replica. It compacts first: the previous boot may have
+// had fewer workers or a larger budget.
 func (w *worker) images() []raftlog.Frame {
-	w.forget(w.logBytes(), w.share(), (*shard.Replica).Compact)
+	w.compactLargest(w.logBytes(), w.logBudget(), (*shard.Replica).Compact)
 	images := make([]raftlog.Frame, len(w.byShard))
 	for i, h := range w.byShard {
 		images[i] = h.replica.Image()
@@ -91,8 +83,8 @@ func (w *worker) images() []raftlog.Frame {
 	return images
 }
 
-// share is how much the logs of this worker may hold.
-func (w *worker) share() int { return int(w.store.config.RetainBytes) / len(w.store.workers) }
+// logBudget is this worker's share of RetainBytes.
+func (w *worker) logBudget() int { return int(w.store.config.RetainBytes) / len(w.store.workers) }
 
 func (w *worker) logBytes() int {
 	total := 0
@@ -102,54 +94,51 @@ func (w *worker) logBytes() int {
 	return total
 }
 
-// compact makes room in memory once the logs of this worker hold more than
-// their share. What a follower will need behind a snapshot on its way stays
-// beyond that, up to a bound; then it gives way too, and the snapshot comes
-// too late (R26).
+// compact frees memory once the logs exceed their budget. Entries that follow a snapshot in
+// transit may use PinnedBytes more. Beyond that they are compacted too, and the follower needs
+// another snapshot (R26).
 func (w *worker) compact() {
-	if !w.logs.moved {
+	if !w.logs.changed {
 		return
 	}
-	share := w.share()
+	share := w.logBudget()
 	pinned := int(w.store.config.PinnedBytes) / len(w.store.workers)
-	total := w.forget(w.logBytes(), share, (*shard.Replica).Compact)
+	total := w.compactLargest(w.logBytes(), share, (*shard.Replica).Compact)
 	limit := share
-	if w.pins() {
+	if w.hasPinnedLog() {
 		limit += pinned
-		total = w.forget(total, limit, (*shard.Replica).CompactUnpinned)
+		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnpinned)
 	}
-	// What is not durably applied cannot be forgotten (R28). A sync makes it
-	// so; until then nothing more is taken in that can be refused. The slack
-	// has room for what is not committed yet: if appends were dropped over
-	// that, nothing would ever commit it.
-	w.logs.heavy = total > limit+max(share/4, scarceBytes)
-	w.logs.moved = total > share
+	// Only durably applied entries can be compacted (R28), so new entries are refused until a
+	// sync. The slack leaves room for uncommitted entries: if they caused appends to be dropped,
+	// they would never commit.
+	w.logs.overLimit = total > limit+max(share/4, minRoomBytes)
+	w.logs.changed = total > share
 	if total > limit {
-		w.store.hurryIfPerishable(w.byShard)
+		w.store.syncIfCompactable(w.byShard)
 	}
 }
 
-// pins reports whether a follower will need a log behind a snapshot.
-func (w *worker) pins() bool {
-	return slices.ContainsFunc(w.byShard, func(h *hosted) bool { return h.replica.Pinned() })
+// hasPinnedLog reports whether a follower will need the entries after a snapshot.
+func (w *worker) hasPinnedLog() bool {
+	return slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.replica.Pinned() })
 }
 
-// forget lets the greatest logs give by compact until the limit is kept, if it
-// can be, and returns what all of them take then.
-func (w *worker) forget(total, limit int, compact func(*shard.Replica, int)) int {
+// compactLargest compacts the largest logs down to limit, if it can. It returns the new total.
+func (w *worker) compactLargest(total, limit int, compact func(*shard.Replica, int)) int {
 	if total <= limit {
 		return total
 	}
-	greatest := slices.Clone(w.byShard)
-	slices.SortStableFunc(greatest, func(a, b *hosted) int { return b.replica.LogBytes() - a.replica.LogBytes() })
-	for _, h := range greatest {
+	largest := slices.Clone(w.byShard)
+	slices.SortStableFunc(largest, func(a, b *replicaHandle) int { return b.replica.LogBytes() - a.replica.LogBytes() })
+	for _, h := range largest {
 		if total <= limit {
 			break
 		}
 		before := h.replica.LogBytes()
-		// Give an eighth at a time, so that cutting stays rare.
+		// Compact at least an eighth, so that compactions stay rare.
 		compact(h.replica, max(0, before-max(before/8, total-limit)))
-		if w.logs.writer != nil { // else the files are yet to be begun
+		if w.logs.writer != nil { // nil during resume
 			w.logs.writer.Compacted(h.replica.Identity().Peer, h.replica.LogBase())
 		}
 		total -= before - h.replica.LogBytes()
@@ -157,27 +146,27 @@ func (w *worker) forget(total, limit int, compact func(*shard.Replica, int)) int
 	return total
 }
 
-// hurryIfPerishable has the applied state synced if that lets logs forget.
-func (s *Store) hurryIfPerishable(replicas []*hosted) {
+// syncIfCompactable requests a sync of the applied state if a log could then be compacted.
+func (s *Store) syncIfCompactable(replicas []*replicaHandle) {
 	for _, h := range replicas {
 		if h.replica.Perishable() {
-			s.hurry.ring()
+			s.syncNow.notify()
 			return
 		}
 	}
 }
 
-// voidLog lets the files go that hold the log of a replica which never acts
-// again. If there is no room to say so now, it goes with the next frames.
-func (w *worker) voidLog(r *shard.Replica) {
-	frame := forget(r.Identity())
+// dropLog frees the log of a replica ID that never acts again. If the files are full, the
+// tombstone is written with the next frames.
+func (w *worker) dropLog(r *shard.Replica) {
+	frame := tombstone(r.Identity())
 	if err := w.logs.write([]raftlog.Frame{frame}); err != nil {
 		w.out.Frames = append(w.out.Frames, frame)
 	}
 }
 
-// forget has the files of the log let go of a replica.
-func forget(id shard.Identity) raftlog.Frame {
+// tombstone is the frame that removes a replica from the segment files.
+func tombstone(id shard.Identity) raftlog.Frame {
 	return raftlog.Frame{Kind: raftlog.Forget, Shard: id.Shard, Generation: id.Generation, Peer: id.Peer}
 }
 
@@ -185,8 +174,8 @@ func forget(id shard.Identity) raftlog.Frame {
 func (w *worker) freeOldest() {
 	moved := 0
 	for _, pin := range w.logs.writer.Pinning() {
-		h := w.named(pin.Peer)
-		if h == nil || !w.shed(h, pin) {
+		h := w.replicaByID(pin.Peer)
+		if h == nil || !w.trimPinning(h, pin) {
 			continue
 		}
 		image := h.replica.Image()
@@ -199,22 +188,22 @@ func (w *worker) freeOldest() {
 	}
 }
 
-// shed lets a log that is too great to be copied forget what it has in the oldest
-// file: that is kept for followers that lie far behind, and no wait is worth it. It
-// reports whether the replica must be copied all the same, now. What it may not
-// forget is copied whatever it takes, unless a sync would change that.
-func (w *worker) shed(h *hosted, pin segment.Pin) bool {
+// trimPinning compacts the part of a large log that is in the oldest file: only followers far
+// behind need it, and copying it would stall the worker. It reports whether the log must still
+// be copied now. Entries that cannot be compacted are copied whatever their size, unless a
+// sync would free them.
+func (w *worker) trimPinning(h *replicaHandle, pin segment.Pin) bool {
 	perishable := h.replica.Shed(w.store.config.TurnBytes, pin.Last)
 	w.logs.writer.Compacted(pin.Peer, h.replica.LogBase())
 	if perishable {
-		w.store.hurry.ring()
+		w.store.syncNow.notify()
 		return false
 	}
 	return w.logs.writer.Pins(pin.Peer)
 }
 
-// named returns the replica of that name, or nil.
-func (w *worker) named(peer ident.PeerID) *hosted {
+// replicaByID returns the replica with that ID, or nil.
+func (w *worker) replicaByID(peer ident.PeerID) *replicaHandle {
 	for _, h := range w.byShard {
 		if h.replica.Identity().Peer == peer {
 			return h
@@ -223,10 +212,9 @@ func (w *worker) named(peer ident.PeerID) *hosted {
 	return nil
 }
 
-// syncTurn makes what is applied now outlive the machine, and tells the
-// workers, whose logs may forget it then (R28).
-func (s *Store) syncTurn() {
-	marks := make([]map[*hosted]uint64, len(s.workers))
+// syncState makes the applied state durable, so that the workers may compact (R28).
+func (s *Store) syncState() {
+	marks := make([]map[*replicaHandle]uint64, len(s.workers))
 	runs := s.runs.Load()
 	if runs != s.syncedRuns {
 		s.markApplied(marks)
@@ -238,13 +226,13 @@ func (s *Store) syncTurn() {
 	s.syncedRuns = runs
 	for i, m := range marks {
 		if len(m) > 0 {
-			s.workers[i].inbox.post(durable(m))
+			s.workers[i].inbox.post(stateSynced(m))
 		}
 	}
 }
 
 // markApplied notes how far each replica has applied.
-func (s *Store) markApplied(marks []map[*hosted]uint64) {
+func (s *Store) markApplied(marks []map[*replicaHandle]uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, l := range s.replicas {
@@ -253,22 +241,22 @@ func (s *Store) markApplied(marks []map[*hosted]uint64) {
 			continue
 		}
 		if marks[i] == nil {
-			marks[i] = map[*hosted]uint64{}
+			marks[i] = map[*replicaHandle]uint64{}
 		}
 		marks[i][h] = h.appliedIndex.Load()
 	}
 }
 
-// durable says how far the state of replicas outlives the machine.
-type durable map[*hosted]uint64
+// stateSynced carries the durable applied index of each replica.
+type stateSynced map[*replicaHandle]uint64
 
-func (e durable) happen(w *worker) {
-	w.logs.moved = true
+func (e stateSynced) handle(w *worker) {
+	w.logs.changed = true
 	for h, index := range e {
-		news := h.sleep.asleep && h.replica.Perishable()
+		news := h.quiescence.quiesced && h.replica.Perishable()
 		h.replica.Durable(index)
-		if news { // or nobody would hear of it
-			h.describe()
+		if news { // a quiesced replica gets no tick that would publish it
+			h.publishStatus()
 		}
 	}
 }

@@ -14,34 +14,33 @@ import (
 
 // Three shards lie in the oldest file, which has to go. While one of them is copied
 // all of them wait.
-func TestAFileIsFreedWithoutCopyingGreatLogs(t *testing.T) {
+func TestFileIsFreedWithoutCopyingLargeLogs(t *testing.T) {
 	const idle, little, busy = 1, 2, 3
-	a := newAlone(t, 3, 66<<20, 8<<20)
+	a := newSingleStore(t, 3, 66<<20, 8<<20)
 	w := a.workers[0]
 	a.put(idle, "idle", 2<<20)
 	a.put(little, "little", 1000)
-	a.settle()
+	a.runUntilIdle()
 	kept, first := w.byShard[little-1].replica.LogBase(), w.logs.writer.Span().Oldest
 	for i := 0; w.logs.writer.Span().Oldest == first; i++ {
 		if i == 100 {
 			t.Fatal("the oldest file is never freed")
 		}
 		a.put(busy, fmt.Sprint("busy", i), 1<<20)
-		a.settle()
-		a.hand.Sync()
+		a.runUntilIdle()
+		a.driver.Sync()
 	}
 	if left := w.byShard[idle-1].replica.LogBytes(); left > a.config.TurnBytes {
-		t.Errorf("the great log still has %d bytes", left)
+		t.Errorf("the large log still has %d bytes", left)
 	}
 	if base := w.byShard[little-1].replica.LogBase(); base != kept {
 		t.Errorf("the little log was cut at %d, and copying it costs nothing", base)
 	}
 }
 
-// One shard may have had all of the room for logs. Where its worker has less now,
-// because there are more of them or the store was told to keep less, the log has to
-// fit all the same until it is cut.
-func TestALongLogGoesOnWhereThereIsLessRoom(t *testing.T) {
+// A log that used the whole budget must still fit after a restart with more workers or a
+// smaller budget.
+func TestLongLogResumesWithASmallerBudget(t *testing.T) {
 	for _, now := range []struct {
 		name           string
 		workers        int
@@ -64,10 +63,9 @@ func TestALongLogGoesOnWhereThereIsLessRoom(t *testing.T) {
 	}
 }
 
-// A store that has as many replicas as it may is ordered to make another, again and
-// again. What its log holds of each attempt must not keep the files from going.
-func TestAReplicaForWhichThereIsNoRoomLeavesNothingInTheLog(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 8<<20)
+// A full store is repeatedly asked for another replica. The attempts must not pin log files.
+func TestFailedCreationLeavesNothingInTheLog(t *testing.T) {
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
 	for err := error(nil); !errors.Is(err, engine.ErrSpaceLimit); {
 		_, err = a.config.Engine.CreateSpace()
 	}
@@ -82,8 +80,8 @@ func TestAReplicaForWhichThereIsNoRoomLeavesNothingInTheLog(t *testing.T) {
 			Step:  &pdpb.Order_Create{Create: &pdpb.Create{}},
 		})
 		a.put(1, fmt.Sprint("key", i), 1<<20)
-		a.settle()
-		a.hand.Sync()
+		a.runUntilIdle()
+		a.driver.Sync()
 		select {
 		case <-a.change:
 			t.Fatal("it reports at once, and would be ordered the same again at once")

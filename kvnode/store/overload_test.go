@@ -21,20 +21,20 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// nowhere is a network for a store that is alone.
-type nowhere struct{}
+// nullNetwork is a network for a store that is alone.
+type nullNetwork struct{}
 
-func (nowhere) Send(ident.StoreID, []transport.Envelope) int { return 0 }
+func (nullNetwork) Send(ident.StoreID, []transport.Envelope) int { return 0 }
 
-// alone is one store, turned by hand, that leads all of its shards.
-type alone struct {
+// singleStore leads all its shards and is run by a StepDriver.
+type singleStore struct {
 	*Store
 	t        *testing.T
-	hand     Hand
+	driver   StepDriver
 	answered map[string]*kvpb.Response
 }
 
-func newAlone(t *testing.T, shards int, budget, retain int64) *alone {
+func newSingleStore(t *testing.T, shards int, budget, retain int64) *singleStore {
 	e := mem.New(mem.Options{})
 	local, err := OpenLocal(e, "boot", rand.Uint64)
 	if err != nil {
@@ -52,7 +52,7 @@ func newAlone(t *testing.T, shards int, budget, retain int64) *alone {
 		t.Fatal(err)
 	}
 	s, err := Open(Config{
-		Cluster: 7, Store: 1, Boot: 1, Local: local, Engine: e, Network: nowhere{}, Segments: files, LogDir: dir,
+		Cluster: 7, Store: 1, Boot: 1, Local: local, Engine: e, Network: nullNetwork{}, Segments: files, LogDir: dir,
 		Workers: 1, Readers: 1, RetainBytes: retain,
 		Permit: func([]ident.StoreID) bool { return true },
 		Fault:  func(err error) { t.Errorf("fault: %v", err) },
@@ -60,29 +60,29 @@ func newAlone(t *testing.T, shards int, budget, retain int64) *alone {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &alone{Store: s, t: t, hand: s.Hand(), answered: map[string]*kvpb.Response{}}
+	a := &singleStore{Store: s, t: t, driver: s.StepDriver(), answered: map[string]*kvpb.Response{}}
 	t.Cleanup(func() { _ = s.Close() })
 	for i := 1; i <= shards; i++ {
 		s.Order(&pdpb.Order{Shard: &metapb.Shard{Id: uint64(i), Version: 1}, Step: &pdpb.Order_Reserve{}})
 	}
-	a.settle()
+	a.runUntilIdle()
 	for _, r := range s.Report() {
 		s.Order(&pdpb.Order{Step: &pdpb.Order_Form{}, Shard: &metapb.Shard{
 			Id: r.Shard, Version: 1, Generation: 1,
 			Formation: &metapb.Formation{Generation: 1, Members: []*metapb.Peer{{Id: r.Peer, Store: 1}}},
 		}})
 	}
-	a.settle()
+	a.runUntilIdle()
 	return a
 }
 
-// settle turns the loops until none has anything to do.
-func (a *alone) settle() {
+// runUntilIdle steps the loops until none has work.
+func (a *singleStore) runUntilIdle() {
 	for range 5000 {
-		worked := a.hand.Turn(0)
-		worked = a.hand.Record() || worked
-		worked = a.hand.Apply(0) || worked
-		if worked = a.hand.Read() || worked; !worked {
+		worked := a.driver.Work(0)
+		worked = a.driver.Record() || worked
+		worked = a.driver.Apply(0) || worked
+		if worked = a.driver.Read() || worked; !worked {
 			return
 		}
 	}
@@ -90,13 +90,13 @@ func (a *alone) settle() {
 }
 
 // put asks for a value of so many bytes to be written.
-func (a *alone) put(shard int, key string, bytes int) {
+func (a *singleStore) put(shard int, key string, bytes int) {
 	r := putCall(key, strings.Repeat("v", bytes))
 	r.Target = &kvpb.Target{Shard: uint64(shard), Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 	a.Submit(&Request{Call: r, Answer: func(_ *Request, answer *kvpb.Response) { a.answered[key] = answer }})
 }
 
-func (a *alone) wantAnswers(keys ...string) {
+func (a *singleStore) wantAnswers(keys ...string) {
 	a.t.Helper()
 	for _, key := range keys {
 		if a.answered[key] == nil {
@@ -105,51 +105,49 @@ func (a *alone) wantAnswers(keys ...string) {
 	}
 }
 
-// Who asked for a read waits no longer than its deadline, and those who ask now
-// must not wait for it.
-func TestReadsThatComeTooLateAreNotServed(t *testing.T) {
-	a := newAlone(t, 1, 512<<20, 200<<20)
+// Reads past their deadline must not delay newer ones.
+func TestReadsPastTheirDeadlineAreNotServed(t *testing.T) {
+	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	for _, call := range []*kvpb.Request{getCall("k"), {Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{}}}} {
 		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 		call.TimeoutMs = 100
 		var answer *kvpb.Response
 		a.Submit(&Request{Call: call, Answer: func(_ *Request, r *kvpb.Response) { answer = r }})
-		for a.hand.Turn(0) || a.hand.Apply(0) { // it is confirmed, and waits for a reader
+		for a.driver.Work(0) || a.driver.Apply(0) { // it is confirmed, and waits for a reader
 		}
-		time.Sleep(150 * time.Millisecond) // the deadline passes, and nobody reads
-		a.settle()
+		time.Sleep(150 * time.Millisecond) // the deadline passes while no reader runs
+		a.runUntilIdle()
 		if answer.GetError().GetReason() != kvpb.Reason_REASON_DEADLINE {
 			t.Errorf("%v", answer)
 		}
 	}
 }
 
-// What was read is kept by nobody once it is answered: a request lives for as long as
-// the last of those that came with it.
-func TestARequestKeepsNoAnswer(t *testing.T) {
-	a := newAlone(t, 1, 512<<20, 200<<20)
+// A request stays reachable as long as its batch does, so it must not hold its response.
+func TestRequestDoesNotRetainItsResponse(t *testing.T) {
+	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	call := getCall("k")
 	call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 	answered := false
 	r := &Request{Call: call, Answer: func(_ *Request, r *kvpb.Response) { answered = r.GetGet() != nil }}
 	a.Submit(r)
-	if a.settle(); !answered || r.found != nil {
+	if a.runUntilIdle(); !answered || r.found != nil {
 		t.Errorf("answered: %v, and kept: %v", answered, r.found)
 	}
 }
 
-// Who has no room for a great value is told how long it is.
+// A caller without room for a large value gets its length.
 func TestAValueThatIsTooLongIsLeftOut(t *testing.T) {
-	a := newAlone(t, 1, 512<<20, 200<<20)
+	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	a.put(1, "k", 1000)
-	a.settle()
+	a.runUntilIdle()
 	for longest, bytes := range map[uint32]int{0: 1000, 999: 0, 1000: 1000} {
 		call := getCall("k")
 		call.LongestValue = longest
 		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 		var got *kvpb.GetResponse
 		a.Submit(&Request{Call: call, Answer: func(_ *Request, r *kvpb.Response) { got = r.GetGet() }})
-		a.settle()
+		a.runUntilIdle()
 		if !got.GetFound() || len(got.Value) != bytes || got.Length != 1000 {
 			t.Errorf("at most %d: %d bytes of %d", longest, len(got.GetValue()), got.GetLength())
 		}
@@ -159,7 +157,7 @@ func TestAValueThatIsTooLongIsLeftOut(t *testing.T) {
 // A page takes as long as thousands of gets, so these do not wait for all pages
 // that were asked for before.
 func TestAGetWaitsForOnePageAtMost(t *testing.T) {
-	a := newAlone(t, 1, 512<<20, 200<<20)
+	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	pages, gets := 0, 0
 	for i := range 11 {
 		call := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{}}}
@@ -175,12 +173,12 @@ func TestAGetWaitsForOnePageAtMost(t *testing.T) {
 			}
 		}})
 	}
-	for a.hand.Turn(0) || a.hand.Apply(0) { // all are confirmed
+	for a.driver.Work(0) || a.driver.Apply(0) { // all are confirmed
 	}
-	if a.hand.Read(); gets != 1 || pages != 1 {
+	if a.driver.Read(); gets != 1 || pages != 1 {
 		t.Errorf("the first turn of a reader served %d gets and %d pages", gets, pages)
 	}
-	if a.settle(); pages != 10 {
+	if a.runUntilIdle(); pages != 10 {
 		t.Errorf("%d pages of 10 were served", pages)
 	}
 }
@@ -189,49 +187,49 @@ func TestAGetWaitsForOnePageAtMost(t *testing.T) {
 // met the full queue hears of no other event of its own.
 func TestEveryShardIsAppliedThoughTheApplierWasFull(t *testing.T) {
 	const shards = 12
-	a := newAlone(t, shards, 512<<20, 200<<20)
+	a := newSingleStore(t, shards, 512<<20, 200<<20)
 	var keys []string
 	for i := 1; i <= shards; i++ {
 		keys = append(keys, fmt.Sprint("large", i))
 		a.put(i, keys[len(keys)-1], command.MaxValue)
 	}
-	a.settle()
+	a.runUntilIdle()
 	a.wantAnswers(keys...)
 }
 
 // More is asked for in one turn than the log could ever hold at once.
 func TestATurnNeverAsksForMoreThanItsLogCanHold(t *testing.T) {
 	const shards = 20
-	a := newAlone(t, shards, 66<<20, 1<<20)
+	a := newSingleStore(t, shards, 66<<20, 1<<20)
 	var keys []string
 	for i := 1; i <= shards; i++ {
 		keys = append(keys, fmt.Sprint("large", i))
 		a.put(i, keys[len(keys)-1], command.MaxValue)
 	}
 	for range 100 {
-		a.hand.Tick()
-		a.settle()
-		a.hand.Sync()
+		a.driver.Tick()
+		a.runUntilIdle()
+		a.driver.Sync()
 	}
 	a.wantAnswers(keys...)
 	if a.workers[0].logs.stuck {
-		t.Error("the replicas stand still for ever")
+		t.Error("the replicas never resume")
 	}
 	a.put(1, "later", 1)
-	a.settle()
+	a.runUntilIdle()
 	a.wantAnswers("later")
 }
 
 // A worker that had no turn for many ticks was not able to act in them, so they
 // must not count against its peers.
 func TestTicksThatABusyWorkerMissedAreLost(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 1<<20)
+	a := newSingleStore(t, 1, 66<<20, 1<<20)
 	w := a.workers[0]
 	before := w.ticks
 	for range 50 {
-		a.hand.Tick()
+		a.driver.Tick()
 	}
-	a.settle()
+	a.runUntilIdle()
 	if passed := w.ticks - before; passed != 1 {
 		t.Errorf("%d ticks passed in one turn", passed)
 	}
@@ -243,27 +241,27 @@ func TestTicksThatABusyWorkerMissedAreLost(t *testing.T) {
 func TestNothingIsAppliedAfterAFault(t *testing.T) {
 	e := mem.New(mem.Options{})
 	var faults []error
-	s := &Store{config: Config{Engine: e, Fault: func(err error) { faults = append(faults, err) }}, meter: newMeter(nil, func() float64 { return 0 }, func() float64 { return 0 })}
+	s := &Store{config: Config{Engine: e, Fault: func(err error) { faults = append(faults, err) }}, metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 })}
 	a := newApplier(s, newWorker(s, 0))
 	defer a.close()
 	broken, other := newMachine(t, e, 1), newMachine(t, e, 2)
 	a.jobs.post(job{hosted: broken, run: shard.Apply{Entries: []raftpb.Entry{
 		increment(1), {Index: 2, Term: 1, Data: []byte{command.Format + 1, 0}},
 	}}})
-	a.turn()
+	a.runOnce()
 	if len(faults) != 1 || !errors.Is(faults[0], command.ErrNewerFormat) {
 		t.Fatalf("faults: %v", faults)
 	}
 	a.jobs.post(job{hosted: other, run: shard.Apply{Entries: []raftpb.Entry{increment(1)}}})
-	a.turn()
-	for _, h := range []*hosted{broken, other} {
+	a.runOnce()
+	for _, h := range []*replicaHandle{broken, other} {
 		if _, ok, err := h.view.Get(shard.DataKey(nil, []byte("n"))); ok || err != nil {
 			t.Errorf("shard %v was written to after the fault (%v)", h.shard, err)
 		}
 	}
 }
 
-func newMachine(t *testing.T, e *mem.Engine, id ident.ShardID) *hosted {
+func newMachine(t *testing.T, e *mem.Engine, id ident.ShardID) *replicaHandle {
 	space, err := e.CreateSpace()
 	if err != nil {
 		t.Fatal(err)
@@ -278,7 +276,7 @@ func newMachine(t *testing.T, e *mem.Engine, id ident.ShardID) *hosted {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &hosted{shard: id, view: view, machine: shard.NewMachine(id, 0, view, state, shard.Configuration{})}
+	return &replicaHandle{shard: id, view: view, machine: shard.NewMachine(id, 0, view, state, shard.Configuration{})}
 }
 
 func increment(index uint64) raftpb.Entry {

@@ -7,8 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// Bounds of a page. It also closes when it has looked at maxPageRows, most of
-// which had expired.
+// Bounds of a page. maxPageRows also counts the expired records that were skipped.
 const (
 	maxPageBytes   = 4 << 20
 	maxPageRecords = 64 << 10
@@ -23,13 +22,13 @@ func (r *Request) scanPage() {
 	page, err := r.readPage()
 	switch {
 	case errors.Is(err, errUndecided):
-		r.found = untimely
+		r.found = expiryPending
 	case err != nil:
 		r.found = faulty(readFault(r, err))
 	default:
 		r.found = &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 	}
-	show([]*Request{r})
+	respond([]*Request{r})
 }
 
 // readPage reads one page at one point in time: the iterator's.

@@ -44,10 +44,10 @@ const backpressureTicks = 200
 // files that were removed under the running store.
 func (w *worker) checkLogs() {
 	l := &w.logs
-	if l.writer.Room() >= scarceBytes {
-		l.scarceTicks = 0
+	if l.writer.Room() >= minRoomBytes {
+		l.lowRoomTicks = 0
 		l.errors.set(admitEntries, nil)
-	} else if l.scarceTicks++; l.scarceTicks >= backpressureTicks {
+	} else if l.lowRoomTicks++; l.lowRoomTicks >= backpressureTicks {
 		// A file that grew to the limit while no other could be created is freed only
 		// after a rotation, and no write is admitted that would cause one.
 		l.writer.RotateIfDue()
@@ -73,7 +73,7 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 			Todo: "check its disk, write less, or add a store",
 		})
 	}
-	if t := s.times.Load(); t != nil && t.astray {
+	if t := s.clocks.Load(); t != nil && t.skewed {
 		all = append(all, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemClockSkew,
 			What: fmt.Sprintf("its clock differs from those of the other stores by %v, more than %v, so it avoids leading",

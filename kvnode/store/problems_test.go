@@ -12,11 +12,11 @@ import (
 )
 
 // wantProblemsAfter passes ticks and compares the kinds of the store's problems.
-func (a *alone) wantProblemsAfter(ticks int, want ...string) {
+func (a *singleStore) wantProblemsAfter(ticks int, want ...string) {
 	a.t.Helper()
 	for range ticks {
-		a.hand.Tick()
-		a.settle()
+		a.driver.Tick()
+		a.runUntilIdle()
 	}
 	var got []string
 	for _, p := range a.Problems() {
@@ -28,7 +28,7 @@ func (a *alone) wantProblemsAfter(ticks int, want ...string) {
 }
 
 func TestAMissingLogIsReportedUntilItIsBack(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 8<<20)
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
 	dir := a.config.LogDir
 	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
@@ -44,8 +44,8 @@ func TestAMissingLogIsReportedUntilItIsBack(t *testing.T) {
 	for range 20 {
 		a.put(1, "k", 1<<20)
 		a.put(1, "k", 3<<20)
-		a.settle()
-		a.hand.Sync()
+		a.runUntilIdle()
+		a.driver.Sync()
 	}
 	a.wantProblemsAfter(backpressureTicks, pdpb.ProblemLogMissing, pdpb.ProblemLogFull)
 
@@ -56,7 +56,7 @@ func TestAMissingLogIsReportedUntilItIsBack(t *testing.T) {
 }
 
 func TestOnlyALongStallIsAProblem(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 8<<20)
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
 	stalled := true
 	a.config.Stalled = func() bool { return stalled }
 	a.wantProblemsAfter(backpressureTicks - 1)
@@ -66,13 +66,13 @@ func TestOnlyALongStallIsAProblem(t *testing.T) {
 }
 
 func TestAWrongClockIsAProblem(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 8<<20)
-	a.times.Store(&timekeeping{own: 900, astray: true})
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
+	a.clocks.Store(&clockStatus{own: 900, skewed: true})
 	a.wantProblemsAfter(0, pdpb.ProblemClockSkew)
 }
 
 func TestALeaderThatIsLowOnDiskAcceptsOnlyReadsAndDeletions(t *testing.T) {
-	a := newAlone(t, 1, 66<<20, 8<<20)
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
 	del := &kvpb.Write{Is: &kvpb.Write_Delete{Delete: &kvpb.DeleteRequest{Key: []byte("k")}}}
 	put := &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte("l")}}}
 	batch := func(writes ...*kvpb.Write) *kvpb.Request {
@@ -87,7 +87,7 @@ func TestALeaderThatIsLowOnDiskAcceptsOnlyReadsAndDeletions(t *testing.T) {
 			call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 			var got *kvpb.Response
 			a.Submit(&Request{Call: call, Answer: func(_ *Request, r *kvpb.Response) { got = r }})
-			if a.settle(); got == nil || (got.GetError() != nil) != (low && adds) {
+			if a.runUntilIdle(); got == nil || (got.GetError() != nil) != (low && adds) {
 				t.Errorf("low=%v, %v: %v", low, call, got)
 			}
 		}

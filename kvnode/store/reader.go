@@ -11,37 +11,35 @@ import (
 // readers serve confirmed reads from the views that were pinned for them.
 type readers struct {
 	jobs mailbox[*Request]
-	disk *disk
+	disk *ioWaitDetector
 }
 
-// maxReadBatch is how many reads one reader takes at a time, so that the
-// others get some.
+// maxReadBatch bounds one reader's batch, so that the other readers get work.
 const maxReadBatch = 128
 
-// Gets of one space share a call. The first of them are few, for if their values are
-// great, those of many take much memory at once.
+// Gets of one space share an engine call. The first call is small, to bound memory if the
+// values turn out to be large.
 const (
-	firstTogether = 16
-	greatBytes    = 64 << 10
+	firstMultiGet   = 16
+	largeValueBytes = 64 << 10
 )
 
 func (p *readers) run(ctx context.Context) {
 	var batch []*Request
-	for p.jobs.bell.wait(ctx) {
-		batch = p.take(batch)
+	for p.jobs.signal.wait(ctx) {
+		batch = p.nextBatch(batch)
 		p.serve(batch)
 	}
 }
 
-// take moves reads into empty, the oldest first, and rings again if some are left.
-// It takes one page at most, and that behind the gets: a page may last as long as
-// thousands of them.
-func (p *readers) take(empty []*Request) []*Request {
+// nextBatch moves the oldest reads into empty and signals another reader if some remain. It
+// adds at most one page, last: a page may take as long as thousands of gets.
+func (p *readers) nextBatch(empty []*Request) []*Request {
 	clear(empty)
 	taken, page := empty[:0], (*Request)(nil)
 	m := &p.jobs
 	m.mu.Lock()
-	rest, most := m.items[:0], p.disk.share(len(m.items))
+	rest, most := m.items[:0], p.disk.batchSize(len(m.items))
 	for _, r := range m.items {
 		switch {
 		case r.isPage() && page == nil:
@@ -56,7 +54,7 @@ func (p *readers) take(empty []*Request) []*Request {
 	m.items = rest
 	m.mu.Unlock()
 	if len(rest) > 0 {
-		m.bell.ring()
+		m.signal.notify()
 	}
 	if page != nil {
 		taken = append(taken, page)
@@ -64,11 +62,10 @@ func (p *readers) take(empty []*Request) []*Request {
 	return taken
 }
 
-// serve answers reads. Neighbours that get from one space share a call. For
-// those whose deadline has passed nobody waits any more: to serve them would make
-// all behind them late, too.
+// serve answers reads. Adjacent gets of one space share an engine call. Reads past their
+// deadline are refused, because serving them would make later reads late too.
 func (p *readers) serve(batch []*Request) {
-	for together := firstTogether; len(batch) > 0; {
+	for together := firstMultiGet; len(batch) > 0; {
 		n := 1
 		switch {
 		case batch[0].late():
@@ -76,13 +73,13 @@ func (p *readers) serve(batch []*Request) {
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
 		case batch[0].isPage():
-			p.disk.watch(batch[0].scanPage)
+			p.disk.measure(batch[0].scanPage)
 		default:
 			for n < min(len(batch), together) && sameSpace(batch[0], batch[n]) {
 				n++
 			}
-			if together = maxReadBatch; p.getMany(batch[:n]) > n*greatBytes {
-				together = firstTogether
+			if together = maxReadBatch; p.getMany(batch[:n]) > n*largeValueBytes {
+				together = firstMultiGet
 			}
 		}
 		batch = batch[n:]
@@ -99,14 +96,14 @@ func sameSpace(a, b *Request) bool {
 func (p *readers) getMany(batch []*Request) (bytes int) {
 	view := batch[0].read.View
 	keys := make([][]byte, len(batch))
-	named := make([]byte, 0, 32*len(batch)) // all keys, which grows if they are long
+	named := make([]byte, 0, 32*len(batch)) // one buffer for all keys
 	for i, r := range batch {
 		begin := len(named)
 		named = shard.DataKey(named, r.Call.GetGet().Key)
 		keys[i] = named[begin:]
 	}
 	var err error
-	p.disk.watch(func() {
+	p.disk.measure(func() {
 		err = view.GetMany(keys, func(i int, value []byte, ok bool) {
 			bytes += len(value)
 			batch[i].found = batch[i].get(value, ok)
@@ -117,17 +114,16 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 			r.found = faulty(readFault(r, err))
 		}
 	}
-	show(batch)
+	respond(batch)
 	for range batch {
 		view.Release()
 	}
 	return bytes
 }
 
-// get is the answer to a get. It is untimely if nobody may say yet whether the
-// record is there.
+// get builds the response to a get, or returns expiryPending.
 func (r *Request) get(value []byte, ok bool) *kvpb.Response {
-	// One piece of memory for the answer and what it is made of.
+	// One allocation for the response and its parts.
 	var a struct {
 		response kvpb.Response
 		answer   kvpb.Response_Get
@@ -140,7 +136,7 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 		case err != nil:
 			return faulty(readFault(r, err))
 		case r.at.undecided(&record):
-			return untimely
+			return expiryPending
 		}
 		if !record.Expired(r.at.shard) {
 			r.fill(&record, &a.get)

@@ -10,34 +10,33 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// recorder writes what workers want recorded in the local space, one batch per
-// turn, and answers with events.
+// recorder writes records to the local space, one batch per turn, and answers with events.
 type recorder struct {
 	store   *Store
 	records mailbox[record]
 
 	// Owned by the loop.
-	vouch segment.Vouch
-	spare []record
+	manifest segment.Vouch
+	spare    []record
 }
 
-// record is one thing to write and whom to tell.
+// record is one write and the event that follows it.
 type record struct {
 	write func(*recorder, engine.Batch)
-	// sync asks that it outlives the machine before done happens.
+	// sync makes the write durable before done is posted.
 	sync   bool
 	worker *worker
 	done   event
 }
 
 func (c *recorder) run(ctx context.Context) {
-	for c.records.bell.wait(ctx) {
-		c.turn()
+	for c.records.signal.wait(ctx) {
+		c.runOnce()
 	}
 }
 
-// turn is the whole body of the loop.
-func (c *recorder) turn() {
+// runOnce is one turn of the loop.
+func (c *recorder) runOnce() {
 	records := c.records.drain(c.spare)
 	c.spare = records
 	if len(records) == 0 || c.store.faulted.Load() {
@@ -59,7 +58,7 @@ func (c *recorder) turn() {
 	}
 }
 
-// recordVote asks for a vote to be kept before it leaves (R4).
+// recordVote persists a vote before it is sent (R4).
 func (w *worker) recordVote(v shard.Vote) {
 	id := v.Replica.Identity()
 	h := w.replicas[id.Shard]
@@ -75,13 +74,13 @@ func (w *worker) recordVote(v shard.Vote) {
 	})
 }
 
-// voteRecorded releases what waited for a vote's record.
+// voteRecorded releases the messages that waited for a vote's record.
 type voteRecorded struct {
 	replica *shard.Replica
 	hard    raftpb.HardState
 }
 
-func (e voteRecorded) happen(w *worker) {
+func (e voteRecorded) handle(w *worker) {
 	// A sealed replica does not vote any more (R19).
 	if h := w.replicas[e.replica.Identity().Shard]; h != nil && h.replica == e.replica {
 		e.replica.VoteRecorded(e.hard, &w.out)
@@ -89,29 +88,30 @@ func (e voteRecorded) happen(w *worker) {
 	}
 }
 
-// recordSpan asks that the store's record of its segments says what this
-// worker's files are now (R29a). Memory does not outlive the machine, so
-// neither must the record; of files on a disk it must.
+// recordSpan writes this worker's current files to the manifest (R29a). It syncs only for a
+// log on disk: files in memory do not survive a reboot anyway.
 func (w *worker) recordSpan(span segment.Span) {
 	w.store.recorder.records.post(record{
 		worker: w,
-		done:   spanVouched{span},
+		done:   spanRecorded{span},
 		sync:   w.logs.disk,
 		write: func(c *recorder, b engine.Batch) {
-			c.vouch.Sequences[w.index] = span
-			putVouch(b, c.vouch)
+			c.manifest.Sequences[w.index] = span
+			putManifest(b, c.manifest)
 		},
 	})
 }
 
-// spanWritten says that all is kept that the span needs.
+// spanWritten reports that the frames that a span needs are persisted.
 type spanWritten struct{ span segment.Span }
 
-func (e spanWritten) happen(w *worker) { w.recordSpan(e.span) }
+func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }
 
-// spanVouched tells a worker that its files are recorded.
-type spanVouched struct{ span segment.Span }
+// spanRecorded reports that the manifest lists the worker's files.
+type spanRecorded struct{ span segment.Span }
 
-func (e spanVouched) happen(w *worker) { w.logs.errors.set(removeFiles, w.logs.writer.Vouched(e.span)) }
+func (e spanRecorded) handle(w *worker) {
+	w.logs.errors.set(removeFiles, w.logs.writer.Vouched(e.span))
+}
 
-func putVouch(b engine.Batch, v segment.Vouch) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }
+func putManifest(b engine.Batch, v segment.Vouch) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }

@@ -15,7 +15,7 @@ import (
 // Changed waits until the list of replicas changed, or ctx ends.
 func (s *Store) Changed(ctx context.Context) bool { return s.change.wait(ctx) }
 
-func (s *Store) changed() { s.change.ring() }
+func (s *Store) changed() { s.change.notify() }
 
 // Report describes all replicas of the store, in the order of shard ids; none
 // once the store is stopping.
@@ -44,7 +44,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	return reports
 }
 
-func (h *hosted) report() *pdpb.ReplicaReport {
+func (h *replicaHandle) report() *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.view.Size()
 	r := &pdpb.ReplicaReport{
 		Shard: uint64(st.Shard), Peer: uint64(st.Peer), State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
@@ -62,8 +62,8 @@ func (h *hosted) report() *pdpb.ReplicaReport {
 		r.State, r.Retired = pdpb.ReplicaState_REPLICA_STATE_REMOVED, st.Retired
 	case st.Conf.Index == 0:
 		r.State = pdpb.ReplicaState_REPLICA_STATE_WAITING
-	case st.renamed != "":
-		r.State, r.Reason = pdpb.ReplicaState_REPLICA_STATE_JOINING, st.renamed
+	case st.rejoinReason != "":
+		r.State, r.Reason = pdpb.ReplicaState_REPLICA_STATE_JOINING, st.rejoinReason
 	}
 	if f := st.Conf.Fence; f != (shard.Fence{}) {
 		r.Fence = &metapb.Fence{Term: f.Term, Number: f.Number}
@@ -80,8 +80,8 @@ func (h *hosted) report() *pdpb.ReplicaReport {
 	return r
 }
 
-// report tells what a sealed replica has.
-func (d *dormant) report() *pdpb.ReplicaReport {
+// report describes the state of a sealed replica.
+func (d *sealedReplica) report() *pdpb.ReplicaReport {
 	seal, state := d.row.Seal, &d.state
 	return &pdpb.ReplicaReport{
 		Shard: d.row.Shard.Id, Peer: d.row.Peer, State: pdpb.ReplicaState_REPLICA_STATE_SEALED,
@@ -97,7 +97,7 @@ func (d *dormant) report() *pdpb.ReplicaReport {
 	}
 }
 
-// reportSnapshots adds the states on their way from and to a replica.
+// reportSnapshots adds the progress of incoming and outgoing snapshots.
 func (l *lifecycle) reportSnapshots(r *pdpb.ReplicaReport) {
 	for to, j := range l.running.sending {
 		r.Sending = append(r.Sending, &pdpb.SnapshotProgress{Peer: uint64(to), Bytes: j.Sent.Load(), TotalBytes: j.Total.Load()})
@@ -126,9 +126,8 @@ func peers(c *shard.Configuration) []*metapb.Peer {
 	return list
 }
 
-// Renamed lists the replicas that gave up their names and were not taken in
-// again yet, for people.
-func (s *Store) Renamed() []string {
+// Rejoining describes the replicas that have a new ID and have not rejoined yet.
+func (s *Store) Rejoining() []string {
 	var texts []string
 	for _, r := range s.Report() {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING {

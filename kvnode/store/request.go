@@ -10,7 +10,7 @@ import (
 )
 
 // Request is a call on its way through the store. It has one owner at a time:
-// who submits it, the worker, the applier or a reader, then Answer.
+// the submitter, the worker, the applier or a reader, then Answer.
 type Request struct {
 	Call *kvpb.Request
 	// Answer is called once with the response. It must not block.
@@ -18,15 +18,15 @@ type Request struct {
 	// Context is the submitter's own.
 	Context any
 
-	hosted   *hosted
+	hosted   *replicaHandle
 	bytes    int64
 	deadline uint64 // in ms of the store's Elapsed; 0: none
 	store    *Store
 	proposal shard.Proposal
 	read     shard.Read
-	// found is what a reader read, until it is sure that it may be shown.
+	// found is the result of a read, held until its lease is checked.
 	found *kvpb.Response
-	at    instant // of a read
+	at    readTime // of a read
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -66,7 +66,7 @@ func (r *Request) isPage() bool {
 // prepare turns the call into what the replica takes.
 func (r *Request) prepare() *kvpb.ErrorDetail {
 	if r.isRead() {
-		r.read = shard.Read{Done: readDone, Owner: r}
+		r.read = shard.Read{Done: readFailed, Owner: r}
 		if get := r.Call.GetGet(); get != nil {
 			return r.checkKey(get.Key)
 		}
@@ -105,17 +105,9 @@ func writeDone(p *shard.Proposal) {
 	r.answer(answerOf(r, &p.Command, &p.Outcome))
 }
 
-// readDone puts a confirmed read among those that its worker passes on to the
-// readers; it is the Done of every request's read.
-func readDone(q *shard.Read) {
-	r := q.Owner.(*Request)
-	if q.Failure != nil {
-		r.refuse(q.Failure)
-		return
-	}
-	w := r.store.workerOf(r.shard())
-	w.confirmed = append(w.confirmed, r)
-}
+// readFailed answers a read that its replica refused. The others come back in
+// Outbox.Reads, see worker.confirm.
+func readFailed(q *shard.Read) { q.Owner.(*Request).refuse(q.Failure) }
 
 func refused(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
 	return &kvpb.ErrorDetail{

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// maxAhead is how far first_sent may be ahead of the leader's time, in ms. What
-// the table of a shard forgets before its time reaches as far into the future.
+// maxAhead bounds how far first_sent may be ahead of the leader's time, in ms. An early
+// eviction from the session table affects writes up to that far in the future.
 const maxAhead = 1000
 
 func sessionOf(s *kvpb.Session) command.Session {
@@ -21,7 +21,7 @@ func sessionOf(s *kvpb.Session) command.Session {
 
 // checkStamp refuses a write of a session that was stamped by a wrong clock,
 // before it is in any log (R36).
-func (h *hosted) checkStamp(r *Request) *kvpb.ErrorDetail {
+func (h *replicaHandle) checkStamp(r *Request) *kvpb.ErrorDetail {
 	s := r.Call.Session
 	if s.GetClient() == 0 || !h.replica.Leads() {
 		return nil

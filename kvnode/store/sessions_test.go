@@ -11,7 +11,7 @@ import (
 
 // Many writes of a session are sent at once, and each returns what was there before.
 // None of them was sent before, so none can have been forgotten.
-func TestManyWritesOfASessionMayReturnMuch(t *testing.T) {
+func TestConcurrentSessionWritesMayReturnLargeResults(t *testing.T) {
 	const writes = 6000
 	c := newClusterWith(t, 1, func(c *cluster) {
 		c.budgetBytes, c.config = 256<<20, func(s *Config) { s.TickEvery = steadyTick }
@@ -51,7 +51,7 @@ func TestManyWritesOfASessionMayReturnMuch(t *testing.T) {
 
 // A client that says it has the answer to the write that it sends would stay in
 // its shard's table for ever.
-func TestASessionDoesNotAnswerItself(t *testing.T) {
+func TestSessionWriteCannotAcknowledgeItself(t *testing.T) {
 	for below, want := range map[uint64]kvpb.Reason{0: 0, 5: 0, 6: kvpb.Reason_REASON_INVALID_ARGUMENT} {
 		r := &Request{Call: putCall("k", "v")}
 		r.Call.Session = &kvpb.Session{Client: 1, Sequence: 5, AnsweredBelow: below, FirstSentMs: 1}
@@ -61,9 +61,9 @@ func TestASessionDoesNotAnswerItself(t *testing.T) {
 	}
 }
 
-// Where more clients come than a table holds, what is sent first by a clock that lags
-// looks as if it had been forgotten. The answer tells the time, for the next to be right.
-func TestWhoseClockLagsIsToldTheTime(t *testing.T) {
+// After evictions from a full session table, a first attempt from a slow clock looks evicted
+// too. The response carries the time for the next attempt.
+func TestClientWithASlowClockGetsTheShardTime(t *testing.T) {
 	const clients = 9000
 	c := newClusterWith(t, 1, func(c *cluster) { c.config = func(s *Config) { s.TickEvery = steadyTick } })
 	c.ask(1, putCall("k", "v"))

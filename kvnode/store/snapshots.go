@@ -14,52 +14,48 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A state takes the place of a replica's own in steps, each of which may be its
-// last before a crash (R27):
+// A snapshot is installed in steps, and a crash may follow any of them (R27):
 //
-//	Receive    a handler stages what comes; the engine forgets it in a crash
-//	Finish     the handler makes a space of it, which the catalogue does not
-//	           name: the next start drops it
-//	arrived    the worker offers it to raft, which takes it or does not
-//	install    the applier names it in the catalogue, in one synced batch, and
-//	           drops the former space; a start finds the log behind its state
-//	installed  the worker publishes that the log begins anew, and answers
+//	Receive            a handler stages the chunks; a crash discards them
+//	Finish             the handler turns them into a space; a start would drop it
+//	snapshotStaged     the worker offers it to Raft, which may refuse it
+//	installSnapshot    the applier syncs it into the catalogue and drops the old
+//	                   space; a start would find the log behind the state
+//	snapshotInstalled  the worker publishes the reset of the log, and acknowledges
 
-// Carrier carries states to other stores.
+// Carrier sends snapshots to other stores.
 type Carrier interface {
-	// Carry takes a job and ends it, some time. If it reports false, the job
-	// stays the caller's.
+	// Carry accepts a job and eventually ends it. If it returns false, the caller must.
 	Carry(j *snapshot.Job) bool
 }
 
-// maxReceptions bounds the states that are received at once.
-const maxReceptions = 4
+// maxIncomingSnapshots bounds the snapshots that are received at once.
+const maxIncomingSnapshots = 4
 
-var errNoCarrier = errors.New("as many states as may be are on their way already")
+var errSendLimit = errors.New("too many snapshots are being sent")
 
-// sendSnapshot passes on a state that raft asks for. However it ends, raft is
-// told (P-9).
+// sendSnapshot sends a snapshot that Raft requested. Raft always learns the outcome (P-9).
 func (w *worker) sendSnapshot(m *shard.Message) {
-	w.sendState(w.replicas[m.Shard], snapshot.Header{
+	w.startSnapshot(w.replicas[m.Shard], snapshot.Header{
 		Shard: m.Shard, Generation: m.Generation,
 		From: ident.PeerID(m.From), To: ident.PeerID(m.To), Message: m.Message,
 	})
 }
 
-func (w *worker) sendState(h *hosted, header snapshot.Header) {
+func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
 	j := &snapshot.Job{Header: header, View: h.view}
 	j.Done = func(err error) { w.inbox.post(&snapshotSent{h, j, err}) }
 	if !w.store.beginSending(h, j) {
-		return // raft hears of the end of the one that is on its way
+		return // Raft learns the outcome of the one in transit
 	}
 	h.view.Retain()
 	if c := w.store.config.Snapshots; c == nil || !c.Carry(j) {
-		j.End(errNoCarrier)
+		j.End(errSendLimit)
 	}
 }
 
-// beginSending reports whether no state is on its way to the follower yet.
-func (s *Store) beginSending(h *hosted, j *snapshot.Job) bool {
+// beginSending registers a job, unless a snapshot for that follower is in transit.
+func (s *Store) beginSending(h *replicaHandle, j *snapshot.Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if h.sending[j.To] != nil {
@@ -72,57 +68,55 @@ func (s *Store) beginSending(h *hosted, j *snapshot.Job) bool {
 	return true
 }
 
-// snapshotSent says how the sending of a state ended.
+// snapshotSent reports the outcome of an outgoing snapshot.
 type snapshotSent struct {
-	hosted *hosted
+	hosted *replicaHandle
 	job    *snapshot.Job
 	err    error
 }
 
-func (e *snapshotSent) happen(w *worker) {
+func (e *snapshotSent) handle(w *worker) {
 	w.store.mu.Lock()
 	delete(e.hosted.sending, e.job.To)
 	w.store.mu.Unlock()
-	w.store.meter.snapshotSent(e.job.Sent.Load(), e.err)
+	w.store.metrics.snapshotSent(e.job.Sent.Load(), e.err)
 	if w.replicas[e.hosted.shard] == e.hosted {
 		e.hosted.replica.SnapshotSent(e.job.To, e.err == nil)
 		w.touch(e.hosted)
 	}
 }
 
-// reception is a state on its way in. It belongs to its handler until Finish,
-// then to the worker, and to the applier.
-type reception struct {
-	store  *Store
-	hosted *hosted // nil if it is wanted
-	want   *want   // nil if it is for a replica that runs
-	header snapshot.Header
-	stage  *snapshot.Stage
-	bytes  atomic.Uint64
+// incomingSnapshot belongs to its handler until Finish, then to the worker and the applier.
+type incomingSnapshot struct {
+	store   *Store
+	hosted  *replicaHandle   // nil for a sealed replica
+	request *snapshotRequest // nil for a running replica
+	header  snapshot.Header
+	stage   *snapshot.Stage
+	bytes   atomic.Uint64
 
-	space engine.Space // once it is staged whole
+	space engine.Space // set once it is fully staged
 	done  func(installed bool)
 }
 
-// Receive opens a stage for a state that another store sends, if a replica
-// here is behind it.
+// Receive starts to stage a snapshot from another store, if a replica here needs it.
 func (s *Store) Receive(h snapshot.Header) (snapshot.Reception, error) {
 	if err := level.Check("store "+s.config.Store.String(), s.config.Raft.Newest, h.Level); err != nil {
 		return nil, err
 	}
-	r := &reception{store: s, header: h}
+	r := &incomingSnapshot{store: s, header: h}
 	if err := s.beginReceiving(r); err != nil {
 		return nil, err
 	}
 	var err error
 	if r.stage, err = snapshot.Begin(s.config.Engine, h); err != nil {
-		r.leave()
+		r.releaseSlot()
 		return nil, err
 	}
 	return r, nil
 }
 
-func (s *Store) beginReceiving(r *reception) error {
+func (s *Store) beginReceiving(r *incomingSnapshot) error {
 	h := &r.header
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,13 +128,13 @@ func (s *Store) beginReceiving(r *reception) error {
 	case hosted == nil && !h.Wanted:
 		return fmt.Errorf("store %v hosts no replica of shard %v", s.config.Store, h.Shard)
 	case l.incoming != nil:
-		return fmt.Errorf("store %v receives a state of shard %v already", s.config.Store, h.Shard)
-	case s.incomingCount >= maxReceptions:
-		return fmt.Errorf("store %v receives %d states already", s.config.Store, maxReceptions)
+		return fmt.Errorf("store %v is already receiving a snapshot of shard %v", s.config.Store, h.Shard)
+	case s.incomingCount >= maxIncomingSnapshots:
+		return fmt.Errorf("store %v is already receiving %d snapshots", s.config.Store, maxIncomingSnapshots)
 	}
 	if h.Wanted {
 		var err error
-		if r.want, err = s.wants(l, h); err == nil {
+		if r.request, err = s.checkRequested(l, h); err == nil {
 			l.incoming = r
 			s.incomingCount++
 		}
@@ -148,12 +142,12 @@ func (s *Store) beginReceiving(r *reception) error {
 	}
 	id := hosted.status.Load().Identity
 	if id.Peer != h.To || id.Generation != h.Generation {
-		return fmt.Errorf("the state is for %v in generation %d; store %v hosts %v in generation %d of shard %v",
+		return fmt.Errorf("the snapshot is for %v in generation %d; store %v hosts %v in generation %d of shard %v",
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
 	if at, own := h.Message.Snapshot.Metadata.Index, hosted.appliedIndex.Load(); at <= own {
-		s.workerOf(h.Shard).inbox.post(stateReached{hosted, *h})
-		return fmt.Errorf("the state ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)
+		s.workerOf(h.Shard).inbox.post(snapshotObsolete{hosted, *h})
+		return fmt.Errorf("the snapshot ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)
 	}
 	r.hosted = hosted
 	l.incoming = r
@@ -161,21 +155,21 @@ func (s *Store) beginReceiving(r *reception) error {
 	return nil
 }
 
-// stateReached says that a leader offers a state that is nothing new here.
-type stateReached struct {
-	hosted *hosted
+// snapshotObsolete reports an offered snapshot whose index is already applied.
+type snapshotObsolete struct {
+	hosted *replicaHandle
 	header snapshot.Header
 }
 
-func (e stateReached) happen(w *worker) {
+func (e snapshotObsolete) handle(w *worker) {
 	if w.replicas[e.hosted.shard] == e.hosted {
 		e.hosted.replica.Reached(e.header.Generation, e.header.Message)
 		w.touch(e.hosted)
 	}
 }
 
-// leave makes room for the next state.
-func (r *reception) leave() {
+// releaseSlot makes room for the next snapshot.
+func (r *incomingSnapshot) releaseSlot() {
 	r.store.update(r.header.Shard, func(l *lifecycle) {
 		if l.incoming == r {
 			l.incoming = nil
@@ -186,54 +180,54 @@ func (r *reception) leave() {
 }
 
 // Take implements snapshot.Reception.
-func (r *reception) Take(c *peerpb.SnapshotChunk) error {
+func (r *incomingSnapshot) Take(c *peerpb.SnapshotChunk) error {
 	err := r.stage.Take(c)
 	r.bytes.Store(r.stage.Bytes())
 	return err
 }
 
 // Finish implements snapshot.Reception.
-func (r *reception) Finish(done func(installed bool)) error {
+func (r *incomingSnapshot) Finish(done func(installed bool)) error {
 	space, err := r.stage.Finish()
 	if err != nil {
 		r.Abort()
 		return err
 	}
 	r.space, r.done = space, done
-	if r.want != nil {
-		return r.begin()
+	if r.request != nil {
+		return r.startGeneration()
 	}
-	r.store.workerOf(r.header.Shard).inbox.post(arrived{r})
+	r.store.workerOf(r.header.Shard).inbox.post(snapshotStaged{r})
 	return nil
 }
 
 // Abort implements snapshot.Reception.
-func (r *reception) Abort() {
+func (r *incomingSnapshot) Abort() {
 	r.stage.Abort()
-	r.leave()
+	r.releaseSlot()
 }
 
-// arrived says that a state is staged whole.
-type arrived struct{ *reception }
+// snapshotStaged reports that a snapshot is fully staged.
+type snapshotStaged struct{ *incomingSnapshot }
 
-func (e arrived) happen(w *worker) {
+func (e snapshotStaged) handle(w *worker) {
 	h := e.hosted
-	staged := &shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.reception}
-	if w.replicas[h.shard] != h || !h.awake || !h.replica.Restore(staged) {
-		w.applier.jobs.post(job{task: dropSnapshot{e.reception}})
+	staged := &shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.incomingSnapshot}
+	if w.replicas[h.shard] != h || !h.permitted || !h.replica.Restore(staged) {
+		w.applier.jobs.post(job{task: dropSnapshot{e.incomingSnapshot}})
 		return
 	}
 	w.touch(h)
 }
 
-// installSnapshot names a staged state in the catalogue in place of the replica's own.
+// installSnapshot replaces a replica's space with a staged snapshot.
 type installSnapshot struct {
-	hosted *hosted
+	hosted *replicaHandle
 	staged *shard.Staged
 }
 
 func (t installSnapshot) execute(a *applier) bool {
-	e, err := a.switchTo(t.hosted, t.staged.Owner.(*reception), t.staged)
+	e, err := a.switchTo(t.hosted, t.staged.Owner.(*incomingSnapshot), t.staged)
 	if err != nil {
 		a.store.fault("install a snapshot", err)
 		return false
@@ -242,7 +236,7 @@ func (t installSnapshot) execute(a *applier) bool {
 	return true
 }
 
-func (a *applier) switchTo(h *hosted, r *reception, staged *shard.Staged) (*installed, error) {
+func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.Staged) (*snapshotInstalled, error) {
 	e := a.store.config.Engine
 	view, err := e.View(r.space)
 	if err != nil {
@@ -250,10 +244,10 @@ func (a *applier) switchTo(h *hosted, r *reception, staged *shard.Staged) (*inst
 	}
 	state, conf, err := shard.Load(view)
 	if err == nil {
-		err = fits(h, state, conf, staged)
+		err = checkStaged(h, state, conf, staged)
 	}
 	if err == nil {
-		err = a.name(h, r)
+		err = a.commitSwitch(h, r)
 	}
 	if err != nil {
 		view.Release()
@@ -265,30 +259,30 @@ func (a *applier) switchTo(h *hosted, r *reception, staged *shard.Staged) (*inst
 	space := former.Space()
 	former.Close()
 	// Reads that pinned the former state finish on it.
-	return &installed{
-		hosted: h, reception: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(),
+	return &snapshotInstalled{
+		hosted: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(),
 	}, e.DropSpace(space)
 }
 
-// fits checks that what was staged is what raft decided on.
-func fits(h *hosted, state shard.State, conf shard.Configuration, staged *shard.Staged) error {
+// checkStaged verifies that the staged data is the snapshot that Raft accepted.
+func checkStaged(h *replicaHandle, state shard.State, conf shard.Configuration, staged *shard.Staged) error {
 	own, said := h.machine.State(), staged.Message.Snapshot.Metadata.ConfState
 	switch {
 	case state.Generation != own.Generation:
-		return fmt.Errorf("shard %v is of generation %d, what was staged of generation %d", h.shard, own.Generation, state.Generation)
+		return fmt.Errorf("shard %v has generation %d, the staged snapshot has generation %d", h.shard, own.Generation, state.Generation)
 	case state.Applied != staged.At():
-		return fmt.Errorf("shard %v: what was staged stands at %v, its metadata says %v", h.shard, state.Applied, staged.At())
+		return fmt.Errorf("shard %v: the staged snapshot is at %v, its metadata says %v", h.shard, state.Applied, staged.At())
 	case state.Applied.Index <= own.Applied.Index:
-		return fmt.Errorf("shard %v stands at %v, what was staged at %v", h.shard, own.Applied, state.Applied)
+		return fmt.Errorf("shard %v has applied %v, the staged snapshot is only at %v", h.shard, own.Applied, state.Applied)
 	}
 	if err := conf.Equivalent(said); err != nil {
-		return fmt.Errorf("shard %v: what was staged has another configuration than its metadata: %w", h.shard, err)
+		return fmt.Errorf("shard %v: the configuration of the staged snapshot differs from its metadata: %w", h.shard, err)
 	}
 	return nil
 }
 
-// name makes the catalogue say that the replica's space is the staged one.
-func (a *applier) name(h *hosted, r *reception) error {
+// commitSwitch points the replica's catalogue row at the staged space.
+func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
 	putReplica(b, &localpb.Replica{
@@ -298,36 +292,36 @@ func (a *applier) name(h *hosted, r *reception) error {
 	return a.store.config.Engine.Commit(b, true)
 }
 
-// dropSnapshot drops the space of a state that nobody needs.
-type dropSnapshot struct{ *reception }
+// dropSnapshot drops the space of an unused snapshot.
+type dropSnapshot struct{ *incomingSnapshot }
 
 func (r dropSnapshot) execute(a *applier) bool {
 	if err := a.store.config.Engine.DropSpace(r.space); err != nil {
-		a.store.fault("drop a useless snapshot", err)
+		a.store.fault("drop an unused snapshot", err)
 		return false
 	}
-	r.leave()
+	r.releaseSlot()
 	r.done(false)
 	return true
 }
 
-// installed says that a replica's state is now another one, for good.
-type installed struct {
-	hosted    *hosted
-	reception *reception
-	view      engine.View
-	conf      shard.Configuration
-	state     shard.State
-	nextDue   uint64
+// snapshotInstalled reports that a replica has durably switched to a snapshot.
+type snapshotInstalled struct {
+	hosted   *replicaHandle
+	incoming *incomingSnapshot
+	view     engine.View
+	conf     shard.Configuration
+	state    shard.State
+	nextDue  uint64
 }
 
-func (e *installed) happen(w *worker) {
+func (e *snapshotInstalled) handle(w *worker) {
 	h := e.hosted
 	if w.replicas[h.shard] != h {
-		// It was sealed meanwhile; what its applier then told is this state.
+		// It was sealed meanwhile, and the seal reports the snapshot's state.
 		e.view.Release()
-		e.reception.leave()
-		e.reception.done(true)
+		e.incoming.releaseSlot()
+		e.incoming.done(true)
 		return
 	}
 	w.store.mu.Lock()
@@ -335,22 +329,21 @@ func (e *installed) happen(w *worker) {
 	h.view = e.view
 	w.store.mu.Unlock()
 	former.Release()
-	h.publish(e.state, e.nextDue) // the applier has nothing of the replica until it is told of the switch
+	h.publishApplied(e.state, e.nextDue) // no race: the replica has no runs to apply before Installed
 	h.replica.Installed(e.conf, &w.out)
-	h.describe()
-	w.store.log.Info("a replica was brought up by a snapshot", "shard", h.shard, "replica", e.reception.header.To,
-		"from", e.reception.header.From, "at", e.state.Applied.Index, "bytes", e.reception.bytes.Load())
-	w.store.meter.snapshotReceived(e.reception.bytes.Load())
-	e.reception.leave()
-	w.feedBacklog()
+	h.publishStatus()
+	w.store.log.Info("snapshot installed", "shard", h.shard, "replica", e.incoming.header.To,
+		"from", e.incoming.header.From, "at", e.state.Applied.Index, "bytes", e.incoming.bytes.Load())
+	w.store.metrics.snapshotReceived(e.incoming.bytes.Load())
+	e.incoming.releaseSlot()
+	w.submitBacklog()
 	w.touch(h)
-	e.reception.done(true)
+	e.incoming.done(true)
 }
 
-// abandon lets go of what the event brought, when the store stops.
-func (e *installed) abandon() { e.view.Release() }
+func (e *snapshotInstalled) abandon() { e.view.Release() }
 
-// giveUp has the space of a state dropped that raft did not take.
-func (w *worker) giveUp(s *shard.Staged) {
-	w.applier.jobs.post(job{task: dropSnapshot{s.Owner.(*reception)}})
+// discardSnapshot drops a staged snapshot that Raft did not accept.
+func (w *worker) discardSnapshot(s *shard.Staged) {
+	w.applier.jobs.post(job{task: dropSnapshot{s.Owner.(*incomingSnapshot)}})
 }

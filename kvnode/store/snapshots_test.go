@@ -39,7 +39,7 @@ func (c *cluster) open(from ident.StoreID) func(context.Context, ident.StoreID, 
 		}
 		p := &pipe{chunks: make(chan *peerpb.SnapshotChunk, 1), ended: make(chan struct{})}
 		p.ctx, p.stop = context.WithCancel(ctx)
-		context.AfterFunc(parts.life, p.stop) // a dead process answers nobody
+		context.AfterFunc(parts.life, p.stop) // a dead process does not answer
 		go func() {
 			defer close(p.ended)
 			p.answer, p.err = snapshot.Receive(p.ctx, s, from, header, p.next)
@@ -168,26 +168,25 @@ func TestAStoreThatIsFullGetsASnapshot(t *testing.T) {
 	c.caughtUp(away)
 }
 
-// A replica that lost its log while it was behind comes back under a new name,
-// and with the state of its leader.
-func TestARenamedFollowerBehindAllLogsGetsASnapshot(t *testing.T) {
+// A lagging replica that lost its log rejoins with a new ID and a snapshot.
+func TestRejoiningFollowerBehindAllLogsGetsASnapshot(t *testing.T) {
 	c := newClusterThatKeeps(t, 1, keepLittle)
 	away, e := c.leaveBehind()
 	c.start(away, e)
 	c.loseLog(away)
-	c.settled()
+	c.awaitVoters()
 	c.caughtUp(away)
 }
 
-// The process or the machine dies at each thing that an install asks of the
-// engine, before or behind it. Whatever it leaves is a state to start from.
-func TestAnInstallMayEndAnywhere(t *testing.T) {
+// The process or the machine crashes before or after each engine call of an install. The store
+// must start from every such state.
+func TestInstallSurvivesACrashAtAnyStep(t *testing.T) {
 	type end struct {
 		at      mem.Operation
 		applied bool
 	}
 	ends := []end{
-		{at: mem.Import}, {at: mem.Import, applied: true}, // nobody names the space
+		{at: mem.Import}, {at: mem.Import, applied: true}, // the space is not in the catalogue
 		{at: mem.Commit}, {at: mem.Commit, applied: true}, // the switch
 		{at: mem.DropSpace}, {at: mem.DropSpace, applied: true}, // the former space
 	}

@@ -21,14 +21,13 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Network carries Raft messages to other stores. It never waits; what it
-// cannot carry is lost. The slice stays the caller's.
+// Network sends Raft messages to other stores. It drops messages instead of blocking. The
+// caller keeps the slice.
 type Network interface {
 	Send(store ident.StoreID, envelopes []transport.Envelope) (dropped int)
 }
 
-// Config says who the store is, what it stands on, and within which bounds.
-// Everything up to Fault is required.
+// Config holds a store's identity, dependencies and limits. Fields up to Fault are required.
 type Config struct {
 	Cluster ident.ClusterID
 	Store   ident.StoreID
@@ -36,17 +35,15 @@ type Config struct {
 	Local   *Local
 	Engine  engine.Engine
 	Network Network
-	// Segments is the open directory of the log, LogDir its name for people.
+	// Segments is the open directory of the log, LogDir its path for messages.
 	Segments *segment.Dir
 	LogDir   string
-	// Permit says whether replicas whose other members live on these stores
-	// may act: nobody else can be acting under this store's name (R1).
+	// Permit reports whether a replica with members on these stores may act, which requires that
+	// no other process can be using this store's ID (R1).
 	Permit func(others []ident.StoreID) bool
-	// Snapshots carries states to followers that the log no longer reaches;
-	// nil: such followers stay behind.
+	// Snapshots sends snapshots to followers behind the log. If nil, they stay behind.
 	Snapshots Carrier
-	// Fault is called once, when the store must stop: it could no longer keep
-	// what it promises. It must end the process.
+	// Fault is called once, on an error that stops the store. It must end the process.
 	Fault func(error)
 
 	// PeerLevel returns the newest feature level that another store has reported
@@ -61,35 +58,31 @@ type Config struct {
 	NoReadBoost bool
 	// TickEvery is the unit of Raft's time: 50 ms.
 	TickEvery time.Duration
-	// Raft is the timing of the groups; its Clock defaults to the wall clock.
-	// Leases are not its to set.
+	// Raft is the timing of the groups. Its Clock defaults to the wall clock, and its Lease is
+	// derived from Leases.
 	Raft shard.Config
-	// SleepAfter is after how many ticks without anything to do a group sleeps:
-	// 20; below 0 never. If stores differ in that, groups sleep badly.
-	SleepAfter int
+	// QuiesceAfter is the idle ticks after which a group quiesces: 20; negative for never. It
+	// should be the same on all stores.
+	QuiesceAfter int
 	// Leases says whether leaders serve reads under leases. All stores of a
 	// cluster must agree on TickEvery and on Raft's ElectionTicks then.
 	Leases bool
-	// Boottime is a clock that goes on while the machine sleeps: that of the
-	// kernel.
+	// Boottime is a clock that runs during suspend: CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
-	// MaxClockSkew is how far this store's clock may be from the median of all
-	// that are heard for it to lead: 500 ms. No shard's time is set further ahead
-	// of the median.
+	// MaxClockSkew is how far a leader's clock may be from the median of the live stores: 500 ms.
+	// No shard's time is set further ahead of the median.
 	MaxClockSkew time.Duration
 	// RetainBytes bounds the entries kept in memory for followers to catch up
 	// from: 256 MiB for the whole store.
 	RetainBytes int64
-	// PinnedBytes is how much more of them may be kept while a snapshot is on
-	// its way, for the follower to go on behind it: half of RetainBytes.
+	// PinnedBytes is extra room for the entries that follow a snapshot in transit: half of
+	// RetainBytes.
 	PinnedBytes int64
-	// TurnBytes bounds what holds all shards of a worker up for the sake of one:
-	// what a turn takes in of great messages, by which followers catch up, what it
-	// copies to free a file of the log, and what goes into one batch: 256 KiB. A
-	// single entry may be greater.
+	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
+	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
+	// single entry may be larger.
 	TurnBytes int
-	// Sync says when the state is made to outlive the machine: by default every
-	// SyncEvery, 200 ms.
+	// Sync says when the applied state is synced: by default every SyncEvery, 200 ms.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
 	// MaxInFlightBytes bounds the requests that are not answered yet: 256 MiB,
@@ -97,41 +90,41 @@ type Config struct {
 	MaxInFlightBytes, MaxShardBytes int64
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
-	// Suspect says why the engine may have lost what it had made durable, nil
-	// if it has not: no replica then keeps its name (R39).
+	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
+	// (R39).
 	Suspect error
 
 	Log     *slog.Logger
 	Metrics prometheus.Registerer
 }
 
-// SyncPolicy says when applied state is made to outlive the machine (R14).
+// SyncPolicy says when applied state is made durable (R14).
 type SyncPolicy int
 
 const (
 	// SyncInterval is every SyncEvery.
 	SyncInterval SyncPolicy = iota
-	// SyncAlways is before it is shown to anybody, in an answer or to a read.
+	// SyncAlways is before a write is acknowledged or can be read.
 	SyncAlways
 	// SyncNever is only when logs would otherwise outgrow their bounds.
 	SyncNever
 )
 
 func (c Config) withDefaults() Config {
-	fill(&c.Workers, max(1, runtime.GOMAXPROCS(0)/2))
-	fill(&c.Readers, max(diskReads, runtime.GOMAXPROCS(0)))
-	fill(&c.TickEvery, 50*time.Millisecond)
-	fill(&c.MaxClockSkew, 500*time.Millisecond)
-	fill(&c.RetainBytes, 256<<20)
-	fill(&c.PinnedBytes, c.RetainBytes/2)
-	fill(&c.TurnBytes, 256<<10)
-	fill(&c.Raft.RunBytes, c.TurnBytes/2)
-	fill(&c.SleepAfter, sleepAfter)
-	fill(&c.Raft.ElectionTicks, 10)
-	fill(&c.Raft.Newest, level.Newest)
-	fill(&c.SyncEvery, 200*time.Millisecond)
-	fill(&c.MaxInFlightBytes, 256<<20)
-	fill(&c.MaxShardBytes, 64<<20)
+	setDefault(&c.Workers, max(1, runtime.GOMAXPROCS(0)/2))
+	setDefault(&c.Readers, max(diskReads, runtime.GOMAXPROCS(0)))
+	setDefault(&c.TickEvery, 50*time.Millisecond)
+	setDefault(&c.MaxClockSkew, 500*time.Millisecond)
+	setDefault(&c.RetainBytes, 256<<20)
+	setDefault(&c.PinnedBytes, c.RetainBytes/2)
+	setDefault(&c.TurnBytes, 256<<10)
+	setDefault(&c.Raft.RunBytes, c.TurnBytes/2)
+	setDefault(&c.QuiesceAfter, quiesceAfter)
+	setDefault(&c.Raft.ElectionTicks, 10)
+	setDefault(&c.Raft.Newest, level.Newest)
+	setDefault(&c.SyncEvery, 200*time.Millisecond)
+	setDefault(&c.MaxInFlightBytes, 256<<20)
+	setDefault(&c.MaxShardBytes, 64<<20)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
 	}
@@ -143,14 +136,14 @@ func (c Config) withDefaults() Config {
 	if c.Raft.Elapsed == nil {
 		c.Raft.Elapsed = c.Raft.Clock
 	}
-	c.timeLeases()
+	c.configureLeases()
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	return c
 }
 
-func fill[N int | int64 | time.Duration | level.Level](field *N, otherwise N) {
+func setDefault[N int | int64 | time.Duration | level.Level](field *N, otherwise N) {
 	if *field == 0 {
 		*field = otherwise
 	}
@@ -161,7 +154,7 @@ func (c Config) validate() error {
 	case c.Cluster == 0 || c.Store == 0 || c.Boot == 0:
 		return errors.New("store: it has no identity yet")
 	case c.Local == nil || c.Engine == nil || c.Network == nil || c.Segments == nil || c.Permit == nil || c.Fault == nil:
-		return errors.New("store: the configuration lacks a part that it stands on")
+		return errors.New("store: Local, Engine, Network, Segments, Permit and Fault are required")
 	case c.Workers < 1 || c.Readers < 1:
 		return fmt.Errorf("store: %d workers and %d readers; at least one of each", c.Workers, c.Readers)
 	case c.MaxClockSkew < time.Millisecond:
@@ -176,64 +169,63 @@ func (c Config) validate() error {
 type Store struct {
 	config   Config
 	log      *slog.Logger
-	meter    *meter
+	metrics  *metrics
 	workers  []*worker
 	appliers []*applier
 	recorder *recorder
 	readers  *readers
 
-	inFlight atomic.Int64 // bytes of requests not answered
-	commits  pace         // of the engine
-	syncs    pace         // of logs on a disk
-	faulted  atomic.Bool
-	sleepers atomic.Int64 // replicas that sleep
-	times    atomic.Pointer[timekeeping]
-	runs     atomic.Uint64 // that were applied
-	// syncedRuns is how many of them the last sync covered; the syncer's. It
-	// begins behind: what a life resumes with is not known to be synced.
+	inFlight      atomic.Int64   // bytes of requests not answered
+	commits       latencyAverage // of the engine
+	syncs         latencyAverage // of logs on a disk
+	faulted       atomic.Bool
+	quiescedCount atomic.Int64
+	clocks        atomic.Pointer[clockStatus]
+	runs          atomic.Uint64 // counts applied batches
+	// syncedRuns is the value of runs at the last sync; the state syncer owns it. It starts
+	// behind, because resumed state may not be synced.
 	syncedRuns   uint64
 	stalledTicks atomic.Int64 // for how long the engine has held writes back
 	diskLow      atomic.Bool
 	clusterLevel risingLevel
-	// hurry asks the syncer not to wait, departed tells of progress with that.
-	hurry, departed bell
-	// change is told whenever the list of replicas changed.
-	change bell
+	// syncNow wakes the state syncer; departed reports progress to Depart.
+	syncNow, departed signal
+	// change is notified when the list of replicas changes.
+	change signal
 
-	// mu guards who is where; the replicas themselves belong to their loops.
+	// mu guards the fields below. Running replicas belong to their loops.
 	mu            sync.Mutex
-	minted        uint64 // names of this boot
+	lastSequence  uint64 // of the replica IDs of this boot
 	replicas      map[ident.ShardID]*lifecycle
-	wantCount     int    // records with a want, so that a tick need not search them
+	requestCount  int    // records with a snapshot request, so that a tick need not search
 	incomingCount int    // records with an incoming snapshot
-	driver        uint64 // the greatest term of a placement driver that gave orders
+	driverTerm    uint64 // the highest seen of a placement driver
 	stopping      bool
 
 	stop  context.CancelFunc
 	loops sync.WaitGroup
 }
 
-// Open takes up what the last life of the store left (see resume). Nothing
-// acts before Start.
+// Open loads the replicas of the previous boot (see resume). None acts before Start.
 func Open(c Config) (*Store, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
 	s := &Store{
-		config: c, log: c.Log, change: newBell(), hurry: newBell(), departed: newBell(),
+		config: c, log: c.Log, change: newSignal(), syncNow: newSignal(), departed: newSignal(),
 		replicas: map[ident.ShardID]*lifecycle{},
 		stop:     func() {},
 	}
-	s.config.Raft.Latest = s.latest
-	s.meter = newMeter(c.Metrics, func() float64 { return float64(s.sleepers.Load()) }, s.skew)
+	s.config.Raft.Latest = s.maxShardTime
+	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
 	for i := range c.Workers {
 		w := newWorker(s, i)
 		w.applier = newApplier(s, w)
-		w.keeper = &keeper{store: s, worker: w, jobs: newMailbox[*keeping]()}
+		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
 		w.leaderships.Store(1) // until it has counted
 		s.workers, s.appliers = append(s.workers, w), append(s.appliers, w.applier)
@@ -245,7 +237,7 @@ func Open(c Config) (*Store, error) {
 	return s, nil
 }
 
-// Start sets the loops going.
+// Start starts the loops.
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
@@ -253,10 +245,10 @@ func (s *Store) Start() {
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
-			loops = append(loops, s.workers[i].keeper.run)
+			loops = append(loops, s.workers[i].logSyncer.run)
 		}
 	}
-	s.readers.disk = newDisk(s.config.Metrics, !s.config.NoReadBoost)
+	s.readers.disk = newIOWaitDetector(s.config.Metrics, !s.config.NoReadBoost)
 	for range s.config.Readers {
 		loops = append(loops, s.readers.run)
 	}
@@ -265,7 +257,7 @@ func (s *Store) Start() {
 	}
 }
 
-// Submit takes requests. Each is answered once, perhaps before Submit returns.
+// Submit queues requests. Each is answered once, perhaps before Submit returns.
 func (s *Store) Submit(requests ...*Request) {
 	lanes := make([][]*Request, len(s.workers))
 	now := s.config.Raft.Elapsed()
@@ -288,18 +280,18 @@ func (s *Store) Submit(requests ...*Request) {
 	}
 }
 
-// requestOverhead is what a request takes beside its call.
+// requestOverhead is the memory of a request beside its call.
 const requestOverhead = 512
 
-// Deliver takes Raft messages from another store.
+// Deliver queues Raft messages from another store.
 func (s *Store) Deliver(messages []transport.Envelope) {
 	if len(s.workers) == 1 {
-		s.meter.droppedMessages.Add(float64(s.workers[0].inbox.deliver(messages)))
+		s.metrics.droppedMessages.Add(float64(s.workers[0].inbox.deliver(messages)))
 		return
 	}
 	lanes := make([][]transport.Envelope, len(s.workers))
 	for i := range messages {
-		if messages[i].Nonce != 0 { // a beat is for all
+		if messages[i].Nonce != 0 { // a store heartbeat goes to all workers
 			for w := range lanes {
 				lanes[w] = append(lanes[w], messages[i])
 			}
@@ -310,12 +302,12 @@ func (s *Store) Deliver(messages []transport.Envelope) {
 	}
 	for i, lane := range lanes {
 		if len(lane) > 0 {
-			s.meter.droppedMessages.Add(float64(s.workers[i].inbox.deliver(lane)))
+			s.metrics.droppedMessages.Add(float64(s.workers[i].inbox.deliver(lane)))
 		}
 	}
 }
 
-// Unreachable tells that messages to a store are being lost.
+// Unreachable reports that messages to a store are being lost.
 func (s *Store) Unreachable(store ident.StoreID) {
 	for _, w := range s.workers {
 		w.inbox.post(unreachable{store})
@@ -326,8 +318,7 @@ func (s *Store) workerOf(id ident.ShardID) *worker {
 	return s.workers[uint64(id)%uint64(len(s.workers))]
 }
 
-// firstNumber is the first id of proposals and read rounds in this life. No
-// earlier life can have come this far.
+// firstNumber is this boot's first ID for proposals and reads, above all earlier ones.
 func (s *Store) firstNumber() uint64 { return uint64(s.config.Boot) << 40 }
 
 func (s *Store) noReplica(id ident.ShardID) *kvpb.ErrorDetail {
@@ -336,15 +327,14 @@ func (s *Store) noReplica(id ident.ShardID) *kvpb.ErrorDetail {
 	return d
 }
 
-// fault stops the store: a replica that cannot keep or apply must not answer.
+// fault stops the store: a replica that cannot persist or apply must not answer.
 func (s *Store) fault(doing string, err error) {
 	if s.faulted.CompareAndSwap(false, true) {
 		s.config.Fault(fmt.Errorf("store %v cannot %s: %w", s.config.Store, doing, err))
 	}
 }
 
-// syncLoop makes the applied state outlive the machine: at intervals, and when
-// logs wait for that.
+// syncLoop is the state syncer. It syncs at intervals and on request.
 func (s *Store) syncLoop(ctx context.Context) {
 	var due <-chan time.Time
 	if s.config.Sync != SyncNever {
@@ -357,18 +347,17 @@ func (s *Store) syncLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-due:
-		case <-s.hurry:
+		case <-s.syncNow:
 		}
-		s.syncTurn()
+		s.syncState()
 	}
 }
 
-// Close stops the loops, answers what was not finished, and makes the stop a
-// clean one. If it returns an error the stop was not clean: the next life goes
-// on with what the segments hold. The engine stays open.
+// Close stops the loops, answers open requests and saves the log tails. After an error the
+// next boot depends on the segments alone. The engine stays open.
 func (s *Store) Close() error {
 	s.halt()
-	err := s.keepTails()
+	err := s.saveTails()
 	s.release()
 	return err
 }
@@ -386,7 +375,7 @@ func (s *Store) halt() {
 	s.readers.disk.close()
 }
 
-// release gives back what the loops owned, once they have ended.
+// release frees the resources of the loops after they have ended.
 func (s *Store) release() {
 	for _, w := range s.workers {
 		w.close()
@@ -409,7 +398,7 @@ func (w *worker) close() {
 		r.refuse(w.store.shuttingDown(r.shard()))
 	}
 	for _, h := range w.byShard {
-		abandon(w.starve(h))
+		abandon(w.drainQueue(h))
 		h.replica.Close(w.store.shuttingDown(h.shard))
 		h.machine.Close()
 		h.view.Release()

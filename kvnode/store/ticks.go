@@ -7,8 +7,7 @@ import (
 
 // tickLoop is the store's only source of time.
 func (s *Store) tickLoop(ctx context.Context) {
-	// Not a Ticker: of two ticks in a row the first may come late, and then they
-	// are closer than leases allow for.
+	// Not a Ticker: after a late tick the next would come sooner than leases allow.
 	t := time.NewTimer(s.config.TickEvery)
 	defer t.Stop()
 	for {

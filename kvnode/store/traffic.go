@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// served counts the requests that a replica took on, for the placement driver,
-// which evens traffic out.
+// served counts a replica's admitted requests, by which the placement driver balances load.
 type served struct{ reads, writes atomic.Uint64 }
 
 func (s *served) count(read bool) {
@@ -17,57 +16,56 @@ func (s *served) count(read bool) {
 	s.writes.Add(1)
 }
 
-// pace is how long the disk took lately for one kind of write. The placement driver
-// tells slow stores by the slowest of them.
-type pace struct {
+// latencyAverage is the moving average of one kind of disk write. The placement driver detects
+// slow stores by the highest.
+type latencyAverage struct {
 	micros atomic.Uint64
-	// noted: something was written since the pace was last asked for.
-	noted atomic.Bool
+	// observed is set if there was a write since the last call of recent.
+	observed atomic.Bool
 }
 
-// note smooths over about eight writes. Loops that note at once may lose one, which
-// changes nothing.
-func (p *pace) note(took time.Duration) {
+// observe averages over about eight writes. Concurrent calls may lose a sample, harmlessly.
+func (p *latencyAverage) observe(took time.Duration) {
 	old := p.micros.Load()
 	p.micros.Store(old - old/8 + uint64(took.Microseconds())/8)
-	p.noted.Store(true)
+	p.observed.Store(true)
 }
 
-// lately fades while nothing is written.
-func (p *pace) lately() uint64 {
-	if !p.noted.Swap(false) {
+// recent returns the average, which decays while nothing is written.
+func (p *latencyAverage) recent() uint64 {
+	if !p.observed.Swap(false) {
 		p.micros.Store(p.micros.Load() / 2)
 	}
 	return p.micros.Load()
 }
 
-// stint is a write that a loop waits for: since when, nil if it waits for none.
-type stint struct{ began atomic.Pointer[time.Time] }
+// inFlightTimer holds the start of the write that a loop waits for, nil if there is none.
+type inFlightTimer struct{ began atomic.Pointer[time.Time] }
 
-func (s *stint) begin() {
+func (s *inFlightTimer) begin() {
 	now := time.Now()
 	s.began.Store(&now)
 }
 
-func (s *stint) end() (took time.Duration) {
+func (s *inFlightTimer) end() (took time.Duration) {
 	took = time.Since(*s.began.Load())
 	s.began.Store(nil)
 	return took
 }
 
-func (s *stint) soFar() uint64 {
+func (s *inFlightTimer) elapsedMicros() uint64 {
 	if began := s.began.Load(); began != nil {
 		return uint64(time.Since(*began).Microseconds())
 	}
 	return 0
 }
 
-// WriteMicros is how long a batch of writes takes the engine, or a sync the log on a
-// disk, lately or so far. Of a store that writes nothing it fades.
+// WriteMicros is the latency of engine commits or log syncs, including those in progress. It
+// decays on an idle store.
 func (s *Store) WriteMicros() uint64 {
-	took := max(s.commits.lately(), s.syncs.lately())
+	took := max(s.commits.recent(), s.syncs.recent())
 	for _, w := range s.workers {
-		took = max(took, w.applier.committing.soFar(), w.keeper.syncing.soFar())
+		took = max(took, w.applier.committing.elapsedMicros(), w.logSyncer.syncing.elapsedMicros())
 	}
 	return took
 }

@@ -11,33 +11,32 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// held is an engine whose commits wait until it is let go.
-type held struct {
+// blockingEngine blocks commits until it is released.
+type blockingEngine struct {
 	engine.Engine
 	committing, letGo chan struct{}
 }
 
-func (e *held) Commit(b engine.Batch, sync bool) error {
+func (e *blockingEngine) Commit(b engine.Batch, sync bool) error {
 	e.committing <- struct{}{}
 	<-e.letGo
 	return e.Engine.Commit(b, sync)
 }
 
-// Nobody is slower than a disk that does not answer at all: its store must not
-// pass for one that writes nothing, or it leads for as long.
-func TestACommitThatDoesNotEndIsSlow(t *testing.T) {
+// A store with a hanging disk must look slow, not idle, or it would keep its leaderships.
+func TestHangingCommitCountsAsSlow(t *testing.T) {
 	e := mem.New(mem.Options{})
-	disk := &held{e, make(chan struct{}), make(chan struct{})}
-	s := &Store{config: Config{Engine: disk}, meter: newMeter(nil, func() float64 { return 0 }, func() float64 { return 0 })}
+	disk := &blockingEngine{e, make(chan struct{}), make(chan struct{})}
+	s := &Store{config: Config{Engine: disk}, metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 })}
 	w := newWorker(s, 0)
 	a := newApplier(s, w)
 	defer a.close()
-	w.applier, w.keeper, s.workers = a, &keeper{}, []*worker{w}
+	w.applier, w.logSyncer, s.workers = a, &logSyncer{}, []*worker{w}
 	a.jobs.post(job{hosted: newMachine(t, e, 1), run: shard.Apply{Entries: []raftpb.Entry{putting(1, 1)}}})
 	applied := make(chan struct{})
 	go func() {
 		defer close(applied)
-		a.turn()
+		a.runOnce()
 	}()
 	<-disk.committing
 	const long = 50 * time.Millisecond

@@ -17,10 +17,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// Reads from a replica go on while it is removed, discarded and made anew, and
-// while snapshots switch its state under them (R33). Each shows one moment that
-// there was, however its space fared, and none that is older than it may be.
-func TestReadsGoOnWhileTheirReplicaIsMadeAnewAndSwitched(t *testing.T) {
+// Reads continue while their replica is removed, recreated or switched to a snapshot (R33).
+// Each shows one consistent state within its staleness bound.
+func TestReadsContinueDuringRecreationAndSnapshotInstall(t *testing.T) {
 	c := newClusterThatKeeps(t, 1, keepLittle)
 	p := newPanel(c)
 	for range 30 {
@@ -31,7 +30,7 @@ func TestReadsGoOnWhileTheirReplicaIsMadeAnewAndSwitched(t *testing.T) {
 	reading.lingerInSwitches()
 	fence := uint64(0)
 	for range 4 {
-		fence = c.makeAnew(victim, fence, p)
+		fence = c.recreate(victim, fence, p)
 		c.fallBehind(victim, p)
 	}
 	reading.stop()
@@ -42,15 +41,15 @@ func TestReadsGoOnWhileTheirReplicaIsMadeAnewAndSwitched(t *testing.T) {
 	}
 }
 
-// makeAnew removes a store's replica, discards it, and takes in another.
-func (c *cluster) makeAnew(id ident.StoreID, fence uint64, p *panel) uint64 {
+// recreate removes and discards a store's replica, and adds a new one.
+func (c *cluster) recreate(id ident.StoreID, fence uint64, p *panel) uint64 {
 	c.t.Helper()
 	former := c.report(id).Peer
 	if c.leader() == id {
 		c.transfer(id%3 + 1)
 	}
 	c.change(fence+1, single(remove, former))
-	c.rememberMembers() // who has left may never hear of it: nobody sends it anything
+	c.rememberMembers() // a removed replica gets no messages, so it may never learn of its removal
 	c.eventually("it is gone", func() bool {
 		c.discard(id, former)
 		return c.report(id).Peer == 0
@@ -104,14 +103,14 @@ func (c *cluster) leaderBut(id ident.StoreID) (leader ident.StoreID) {
 }
 
 // transfer has a store lead.
-func (c *cluster) transfer(heir ident.StoreID) {
+func (c *cluster) transfer(transferee ident.StoreID) {
 	c.t.Helper()
-	c.eventually("the heir leads", func() bool {
+	c.eventually("the transferee leads", func() bool {
 		l := c.leader()
 		c.stores[l].Order(&pdpb.Order{Shard: promised(), Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{
-			To: c.report(heir).Peer, ConfIndex: c.report(l).ConfIndex,
+			To: c.report(transferee).Peer, ConfIndex: c.report(l).ConfIndex,
 		}}})
-		return c.leader() == heir
+		return c.leader() == transferee
 	})
 }
 
@@ -187,7 +186,7 @@ type reading struct {
 	gets, pages, led, refused atomic.Int64
 }
 
-// read sets readers to a store, and others to whoever leads, until stop.
+// read starts readers on one store and on the leader, until stop.
 func (p *panel) read(victim ident.StoreID) *reading {
 	r := &reading{panel: p, victim: victim}
 	p.cluster.t.Cleanup(r.stop) // before the stores go, though the test has failed
@@ -236,7 +235,7 @@ func (r *reading) get(id ident.StoreID, stale *kvpb.Stale, maxAge time.Duration,
 	if r.failed(answer) {
 		return
 	}
-	r.judge(fmt.Sprintf("a get from store %d", id), begin.Add(-maxAge), answer.GetGet().Value)
+	r.check(fmt.Sprintf("a get from store %d", id), begin.Add(-maxAge), answer.GetGet().Value)
 	count.Add(1)
 }
 
@@ -254,7 +253,7 @@ func (r *reading) page(stale *kvpb.Stale, maxAge time.Duration) {
 		r.panel.cluster.t.Errorf("a page shows %d of %d keys", len(values), panelKeys)
 		return
 	}
-	r.judge("a page", begin.Add(-maxAge), values...)
+	r.check("a page", begin.Add(-maxAge), values...)
 	r.pages.Add(1)
 }
 
@@ -272,8 +271,8 @@ func (r *reading) failed(answer *kvpb.Response) bool {
 	return true
 }
 
-// judge compares what a read shows with what it must not be older than.
-func (r *reading) judge(what string, notBefore time.Time, values ...[]byte) {
+// check compares what a read shows with what it must not be older than.
+func (r *reading) check(what string, notBefore time.Time, values ...[]byte) {
 	least := r.panel.ackedBy(notBefore)
 	moment, err := r.panel.moment(values...)
 	if err != nil || moment < least {

@@ -21,29 +21,29 @@ type worker struct {
 	inbox inbox
 
 	// Owned by the loop.
-	replicas map[ident.ShardID]*hosted
-	byShard  []*hosted // the same, in the order of shard ids
-	touched  []*hosted
-	asked    []*hosted // the touched ones of the pass under way
-	feeding  feeding
-	lanes    lanes
-	out      shard.Outbox
-	sends    map[ident.StoreID]*outgoing
-	bySend   []*outgoing // the same, in the order of first use
+	replicas   map[ident.ShardID]*replicaHandle
+	byShard    []*replicaHandle // the same, in the order of shard ids
+	touched    []*replicaHandle
+	collecting []*replicaHandle // the touched replicas of the current pass
+	applyQueue applyQueue
+	lanes      lanes
+	out        shard.Outbox
+	sends      map[ident.StoreID]*outgoing
+	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
 	confirmed []*Request
 	logs      logs
 	ticks     uint64
-	watch     watch
+	liveness  liveness
 	applier   *applier
-	keeper    *keeper
+	logSyncer *logSyncer
 	// departing says that the store is about to stop.
 	departing bool
 
-	// leaderships is how many are still to be given away.
+	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
-	// met are the stores that its replicas share groups with.
-	met atomic.Pointer[[]ident.StoreID]
+	// peerStores are the stores that its replicas share groups with.
+	peerStores atomic.Pointer[[]ident.StoreID]
 }
 
 // outgoing are the messages of one pass for one store.
@@ -52,117 +52,117 @@ type outgoing struct {
 	envelopes []transport.Envelope
 }
 
-// maxPasses bounds how often one turn asks its replicas: what they say to
-// themselves is heard in the next pass, and a second one rarely has more.
+// maxPasses bounds the passes of one turn. A turn needs several because Raft sends messages to
+// itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies). Once
+// the entries are persisted, releaseReplies steps those into the replica, which may commit and
+// so has output for the next pass. A third pass is rare.
 const maxPasses = 4
 
 func newWorker(s *Store, index int) *worker {
 	return &worker{
 		store: s, index: index, inbox: newInbox(s.config.TurnBytes),
-		replicas: map[ident.ShardID]*hosted{},
+		replicas: map[ident.ShardID]*replicaHandle{},
 		sends:    map[ident.StoreID]*outgoing{},
 	}
 }
 
 func (w *worker) run(ctx context.Context) {
-	for w.inbox.bell.wait(ctx) {
-		// Let those who are about to post do so: one turn serves them all.
+	for w.inbox.signal.wait(ctx) {
+		// Yield to goroutines that are about to post, so that one turn serves them all.
 		runtime.Gosched()
-		w.turn()
+		w.runOnce()
 	}
 }
 
-// turn is the whole body of the loop.
-func (w *worker) turn() {
+// runOnce is one turn of the loop.
+func (w *worker) runOnce() {
 	if w.store.faulted.Load() {
-		return // what this store does from now on would not be kept
+		return // nothing can be persisted any more
 	}
 	w.inbox.drain(&w.lanes)
-	w.logs.taken = 0
+	w.logs.admitted = 0
 	for _, e := range w.lanes.events {
-		e.happen(w)
+		e.handle(w)
 	}
 	if w.lanes.ticked {
 		w.tick()
 	}
 	w.step(w.lanes.messages)
-	w.post(w.lanes.requests)
+	w.handleRequests(w.lanes.requests)
 	for pass := 0; pass < maxPasses && w.collect(); pass++ {
 		if !w.publish() {
-			w.keep()
+			w.startLogSync()
 			return
 		}
 		w.dispatch()
 	}
-	w.sendOut()
-	w.serve()
-	w.keepLogs()
-	w.keep()
+	w.flushMessages()
+	w.submitReads()
+	w.maintainLogs()
+	w.startLogSync()
 	w.countLeaderships()
 	if len(w.touched) > 0 && !w.logs.stuck {
-		w.inbox.bell.ring()
+		w.inbox.signal.notify()
 	}
 }
 
 // tick passes time to all replicas that are awake.
 func (w *worker) tick() {
-	w.retry()
-	w.takeUp()
+	w.retryPublish()
+	w.flushDeferred()
 	w.ticks++
 	w.checkLogs()
-	w.passTime()
-	w.askForStates()
+	w.tickReplicas()
+	w.requestSnapshots()
 	w.raiseLevels()
 }
 
-// checkTicks is how often a worker looks after its files.
+// checkTicks is the interval at which a worker checks its files.
 const checkTicks = 100
 
-// wake lets a replica act as soon as nobody else can be acting under its name
-// (R1).
-func (w *worker) wake(h *hosted) bool {
-	h.awake = w.store.config.Permit(h.others())
-	return h.awake
+// checkPermit lets a replica act once no other process can be using its ID (R1).
+func (w *worker) checkPermit(h *replicaHandle) bool {
+	h.permitted = w.store.config.Permit(h.otherVoterStores())
+	return h.permitted
 }
 
-// step hands messages to their replicas. While frames cannot be published the
-// replicas stand still, as if the store were cut off.
+// step passes messages to their replicas. It drops them while the log is stuck.
 func (w *worker) step(messages []transport.Envelope) {
 	for i := range messages {
 		m := &messages[i]
 		if m.Nonce != 0 {
-			w.hear(m)
+			w.handleHeartbeat(m)
 			continue
 		}
 		h := w.replicas[m.Shard]
-		if h == nil || !h.awake {
-			w.store.meter.strayMessages.Inc()
+		if h == nil || !h.permitted {
+			w.store.metrics.strayMessages.Inc()
 			continue
 		}
-		if w.logs.stuck || len(m.Message.Entries) > 0 && !w.logs.take(m.Message.Size()) {
-			w.store.meter.droppedMessages.Inc()
+		if w.logs.stuck || len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size()) {
+			w.store.metrics.droppedMessages.Inc()
 			continue
 		}
 		if m.Sleep {
-			w.mayRest(h, m)
+			w.quiesceFollower(h, m)
 			continue
 		}
 		if m.Want {
-			w.offerState(h, m)
+			w.serveSnapshotRequest(h, m)
 			continue
 		}
 		if m.Join {
-			h.takeIn(m)
+			h.handleJoin(m)
 		} else if !h.replica.Step(m.Generation, m.Message) {
-			w.store.meter.strayMessages.Inc()
+			w.store.metrics.strayMessages.Inc()
 			continue
 		}
 		w.touch(h)
 	}
 }
 
-// post hands requests to their replicas, or refuses them.
-func (w *worker) post(requests []*Request) {
+// handleRequests hands requests to their replicas, or refuses them.
+func (w *worker) handleRequests(requests []*Request) {
 	if len(requests) == 0 {
 		return
 	}
@@ -185,7 +185,7 @@ func (w *worker) post(requests []*Request) {
 	}
 }
 
-func (w *worker) admit(h *hosted, r *Request, now uint64) *kvpb.ErrorDetail {
+func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
 	if h == nil {
 		return w.store.noReplica(r.shard())
 	}
@@ -195,11 +195,11 @@ func (w *worker) admit(h *hosted, r *Request, now uint64) *kvpb.ErrorDetail {
 	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
 		return d
 	}
-	if w.logs.stuck || !r.isRead() && !w.logs.take(r.Call.SizeVT()) {
-		return busy(h.shard, 50, "store %v has no room left for its log in %s; it goes on when its disk and followers have caught up or the file system has room",
+	if w.logs.stuck || !r.isRead() && !w.logs.admit(r.Call.SizeVT()) {
+		return busy(h.shard, 50, "store %v has no room left for its log in %s; it resumes when its disk and followers have caught up or the file system has room",
 			w.store.config.Store, w.store.config.LogDir)
 	}
-	if d := w.crowded(h, r); d != nil {
+	if d := w.checkOverload(h, r); d != nil {
 		return d
 	}
 	if d := h.checkStamp(r); d != nil {
@@ -211,8 +211,8 @@ func (w *worker) admit(h *hosted, r *Request, now uint64) *kvpb.ErrorDetail {
 	return h.checkLevel(&r.proposal.Command)
 }
 
-// crowded refuses what would wait too long, before it is in any log.
-func (w *worker) crowded(h *hosted, r *Request) *kvpb.ErrorDetail {
+// checkOverload refuses a request that would wait too long, before it enters a log.
+func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	limit := w.store.config.MaxShardBytes
 	switch waiting := h.inFlight.Load(); {
 	case waiting > 0 && waiting+r.bytes > limit:
@@ -224,7 +224,7 @@ func (w *worker) crowded(h *hosted, r *Request) *kvpb.ErrorDetail {
 	case w.store.diskLow.Load() && h.replica.Leads() && !onlyDeletes(r.Call):
 		return busy(h.shard, 100, "the disk of store %v is almost full: it accepts only reads and deletions until it has room", w.store.config.Store)
 	case w.store.stalledTicks.Load() > 0:
-		return busy(h.shard, 50, "the disk of store %v does not keep up; it takes writes again when it has caught up", w.store.config.Store)
+		return busy(h.shard, 50, "the disk of store %v does not keep up; it accepts writes again when it has caught up", w.store.config.Store)
 	}
 	return nil
 }
@@ -232,9 +232,9 @@ func (w *worker) crowded(h *hosted, r *Request) *kvpb.ErrorDetail {
 // maxQueuedWrites bounds the writes that wait for an entry of one shard.
 const maxQueuedWrites = 16 << 10
 
-func (w *worker) touch(h *hosted) {
-	if h.sleep.asleep {
-		w.rouse(h)
+func (w *worker) touch(h *replicaHandle) {
+	if h.quiescence.quiesced {
+		w.wake(h)
 	}
 	if !h.touched {
 		h.touched = true
@@ -242,21 +242,20 @@ func (w *worker) touch(h *hosted) {
 	}
 }
 
-// collect gathers the work of the touched replicas, but never more than can be
-// published: what was taken from a replica cannot be given back. It reports
-// whether there is any.
+// collect gathers the output of the touched replicas and reports whether there is any. It
+// stops before the log is full, because output cannot be returned to a replica.
 func (w *worker) collect() bool {
 	if len(w.touched) == 0 || w.logs.stuck {
 		return false
 	}
-	w.asked, w.touched = w.touched, w.asked[:0]
+	w.collecting, w.touched = w.touched, w.collecting[:0]
 	room, counted := w.logs.writer.Room()/2, 0
-	for i, h := range w.asked {
+	for i, h := range w.collecting {
 		for ; counted < len(w.out.Frames); counted++ {
 			room -= int64(w.out.Frames[counted].Bytes())
 		}
 		if room < 0 {
-			w.touched = append(w.touched, w.asked[i:]...)
+			w.touched = append(w.touched, w.collecting[i:]...)
 			break
 		}
 		h.touched = false
@@ -285,17 +284,17 @@ func (w *worker) publish() bool {
 	return false
 }
 
-// retry tries again to publish what a full log held back.
-func (w *worker) retry() {
+// retryPublish publishes the frames that a full log held back.
+func (w *worker) retryPublish() {
 	if w.logs.stuck && w.publish() {
 		w.dispatch()
-		w.serve()
+		w.submitReads()
 	}
 }
 
-// dispatch sends on what publish made safe to send.
+// dispatch forwards the output of a pass after its frames are published.
 func (w *worker) dispatch() {
-	w.promise()
+	w.releaseReplies()
 	for i := range w.out.Sends {
 		m := &w.out.Sends[i]
 		to := ident.PeerID(m.To)
@@ -305,21 +304,21 @@ func (w *worker) dispatch() {
 			From: ident.PeerID(m.From), To: to, Message: m.Message,
 		})
 	}
-	w.sendOut()
+	w.flushMessages()
 	for _, v := range w.out.Votes {
 		w.recordVote(v)
 	}
 	for i := range w.out.Applies {
 		run := &w.out.Applies[i]
 		h := w.replicas[run.Replica.Identity().Shard]
-		w.feed(job{hosted: h, run: *run})
+		w.queueJob(job{hosted: h, run: *run})
 	}
 	for _, i := range w.out.Installs {
 		h := w.replicas[i.Replica.Identity().Shard]
-		w.feed(job{hosted: h, task: installSnapshot{h, i.Staged}})
+		w.queueJob(job{hosted: h, task: installSnapshot{h, i.Staged}})
 	}
 	for _, s := range w.out.Useless {
-		w.giveUp(s)
+		w.discardSnapshot(s)
 	}
 	for i := range w.out.Snapshots {
 		w.sendSnapshot(&w.out.Snapshots[i])
@@ -330,8 +329,8 @@ func (w *worker) dispatch() {
 	w.out.Reset()
 }
 
-// sendOut sends what waits for other stores.
-func (w *worker) sendOut() {
+// flushMessages sends the queued messages to other stores.
+func (w *worker) flushMessages() {
 	for _, o := range w.bySend {
 		if len(o.envelopes) > 0 {
 			w.store.config.Network.Send(o.store, o.envelopes)
@@ -349,18 +348,18 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 	return o
 }
 
-// confirm pins the view that a read is served from (R33).
+// confirm pins the view for a read (R33) and queues the read for submitReads.
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
 	h := r.hosted
-	r.at = h.instant(r.at)
+	r.at = h.readTime(r.at)
 	h.view.Retain()
 	q.View = h.view
-	q.Done(q)
+	w.confirmed = append(w.confirmed, r)
 }
 
-// serve passes the confirmed reads of this turn to the readers.
-func (w *worker) serve() {
+// submitReads passes the confirmed reads of this turn to the readers.
+func (w *worker) submitReads() {
 	if len(w.confirmed) == 0 {
 		return
 	}
@@ -370,15 +369,15 @@ func (w *worker) serve() {
 
 // applied says that a run has been committed to the engine.
 type applied struct {
-	hosted *hosted
+	hosted *replicaHandle
 	run    shard.Apply
 	state  shard.State
 }
 
-func (e *applied) happen(w *worker) {
+func (e *applied) handle(w *worker) {
 	if w.replicas[e.hosted.shard] != e.hosted { // it was sealed or discarded meanwhile
 		e.run.AbandonRest()
-		w.feedBacklog()
+		w.submitBacklog()
 		return
 	}
 	e.hosted.replica.Applied(&e.run, e.state.Applied)
@@ -387,19 +386,18 @@ func (e *applied) happen(w *worker) {
 	}
 	if e.run.Reconfigured() {
 		// Whether a store may leave the shard depends on when this is synced.
-		w.store.hurry.ring()
+		w.store.syncNow.notify()
 	}
-	w.feedBacklog()
+	w.submitBacklog()
 	w.touch(e.hosted)
 }
 
-// abandon answers who would have been answered by the replica, when the store stops.
 func (e *applied) abandon() { e.run.AbandonRest() }
 
 // unreachable says that messages to a store are being lost.
 type unreachable struct{ store ident.StoreID }
 
-func (e unreachable) happen(w *worker) {
+func (e unreachable) handle(w *worker) {
 	for _, h := range w.byShard {
 		conf := h.replica.Configuration()
 		for _, id := range conf.Members() {

@@ -30,13 +30,13 @@ const (
 func (n *node) makeLoops() {
 	n.loops = nil
 	for i := range n.hand.Workers() {
-		n.addLoop(workerLoop, func() bool { return n.hand.Turn(i) })
+		n.addLoop(workerLoop, func() bool { return n.hand.Work(i) })
 		n.addLoop(applierLoop, func() bool { return n.hand.Apply(i) })
 	}
 	for i := range n.hand.Workers() {
-		n.addLoop(keeperLoop, func() bool { return n.hand.Keep(i) })
+		n.addLoop(keeperLoop, func() bool { return n.hand.SyncLog(i) })
 	}
-	n.addLoop(syncerLoop, n.hand.Hurry)
+	n.addLoop(syncerLoop, n.hand.SyncIfRequested)
 	n.addLoop(recorderLoop, n.hand.Record)
 	n.addLoop(readerLoop, n.hand.Read)
 }

@@ -42,7 +42,7 @@ type node struct {
 	// The process; nil while it is down.
 	life  int
 	store *store.Store
-	hand  store.Hand
+	hand  store.StepDriver
 	local *store.Local
 	files *segment.Dir
 	loops []*loop
@@ -90,10 +90,10 @@ func (n *node) start() {
 		n.world.fail("store %v does not start: %v", n.id, err)
 		return
 	}
-	n.hand = n.store.Hand()
+	n.hand = n.store.StepDriver()
 	n.world.mark('S', uint64(n.id), uint64(n.life))
 	n.world.say("store %v starts its life %d", n.id, n.life)
-	if u := n.store.Renamed(); len(u) > 0 && !n.lost && !n.world.sealedEver() {
+	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() {
 		n.world.fail("store %v kept its log and cannot go on with it: %v", n.id, u)
 	}
 	n.world.pd.register(n)
@@ -138,7 +138,7 @@ func (n *node) open() error {
 		Fault: n.faulted(n.life), PeerLevel: w.peerLevel,
 		Raft: shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
-		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, SleepAfter: w.shape.sleepAfter, Leases: w.shape.leases, Boottime: n.boottime,
+		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.sleepAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	})
 	return err
 }

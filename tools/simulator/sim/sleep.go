@@ -22,7 +22,7 @@ func sleepPlots() []plot {
 const wakesIn = 1200 * millisecond
 
 // asleep reports whether a node's replica of the shard sleeps.
-func (n *node) asleep() bool { return n.up() && n.hand.Asleep(theShard) }
+func (n *node) asleep() bool { return n.up() && n.hand.Quiesced(theShard) }
 
 // lull quietens the clients until the shard sleeps on all these nodes. It
 // reports whether it came to that.

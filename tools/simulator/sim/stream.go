@@ -173,7 +173,7 @@ func (s *stream) reply(o *pdpb.Orders) {
 
 // obey has a life of the store carry out orders.
 func (n *node) obey(life int, o *pdpb.Orders) {
-	if !n.up() || n.life != life || !n.store.Heeds(o.Term) {
+	if !n.up() || n.life != life || !n.store.AcceptsTerm(o.Term) {
 		return
 	}
 	n.store.NoteClusterLevel(level.Of(o.Level))

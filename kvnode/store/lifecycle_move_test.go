@@ -35,7 +35,7 @@ func (c *cluster) report(id ident.StoreID) *pdpb.ReplicaReport {
 	return &pdpb.ReplicaReport{}
 }
 
-// create has a store wait with a replica of shard 1, and returns its name.
+// create makes an empty replica of shard 1 and returns its ID.
 func (c *cluster) create(id ident.StoreID, stores ...uint64) uint64 {
 	c.t.Helper()
 	c.eventually("a replica waits", func() bool {
@@ -149,7 +149,7 @@ func TestAShardMovesToAStoreThatNeverHadIt(t *testing.T) {
 	}
 	c.rememberMembers()
 
-	// It is what it was in its next life, and is not discarded by mistake.
+	// It survives a restart, and is not discarded by mistake.
 	c.restart(leaver)
 	c.discard(leaver, left.Peer, 1, 2, 3, 4)
 	c.discard(leaver, left.Peer+1)
@@ -167,15 +167,15 @@ func TestAShardMovesToAStoreThatNeverHadIt(t *testing.T) {
 	if spaces := c.parts[leaver].engine.Spaces(); len(spaces) != 1 {
 		t.Errorf("spaces %v are left", spaces)
 	}
-	// And it may come again, under another name.
+	// It may return with another ID.
 	if again := c.create(leaver, 1, 2, 3, 4); again <= left.Peer {
 		t.Errorf("comes again as %v", ident.PeerID(again))
 	}
 }
 
-// Who has left goes on voting as long as it has its log, and says so when it has
-// lost it: others may wait for its vote.
-func TestWhoHasLeftAndLostItsLogSaysThatItVotesNoMore(t *testing.T) {
+// A removed replica votes as long as it has its log. It reports a loss, because others may
+// wait for its vote.
+func TestRemovedReplicaReportsItsLostLog(t *testing.T) {
 	c, leaver := moved(t)
 	c.eventually("who has left says so", func() bool {
 		return c.report(leaver).State == pdpb.ReplicaState_REPLICA_STATE_REMOVED
@@ -191,9 +191,9 @@ func TestWhoHasLeftAndLostItsLogSaysThatItVotesNoMore(t *testing.T) {
 	}
 }
 
-// The process or the machine dies at each thing that a discard asks of the
-// engine, before or behind it. The replica is there or not, never in part.
-func TestADiscardMayEndAnywhere(t *testing.T) {
+// The process or the machine crashes before or after each engine call of a discard. The
+// replica is either whole or gone.
+func TestDiscardSurvivesACrashAtAnyStep(t *testing.T) {
 	for _, machine := range []bool{false, true} {
 		for _, at := range []mem.Operation{mem.Commit, mem.DropSpace} {
 			for _, applied := range []bool{false, true} {
@@ -255,9 +255,8 @@ func discardEnds(t *testing.T, at mem.Operation, applied, machine bool) {
 	}
 }
 
-// A learner loses its log before it has any data. Under its new name it knows
-// nobody, and its group takes it in all the same.
-func TestALearnerWithoutDataComesBackUnderANewName(t *testing.T) {
+// A learner loses its log before it has any data. It knows no members, and still rejoins.
+func TestEmptyLearnerRejoinsWithANewID(t *testing.T) {
 	c := newCluster(t, 1)
 	c.ask(1, putCall("key", "v"))
 	c.start(4, mem.New(mem.Options{}))
@@ -278,9 +277,8 @@ func TestALearnerWithoutDataComesBackUnderANewName(t *testing.T) {
 	c.followsLeader(lost)
 }
 
-// The machine of a replica that waits to be taken in loses its power. Once its group
-// has taken it in, it has all that this may have taken.
-func TestAReplicaThatWaitedIsHealedWhenItIsTakenIn(t *testing.T) {
+// An empty replica loses power. Once it has joined, it lacks nothing.
+func TestJoiningClearsTheDamageRecord(t *testing.T) {
 	c := newCluster(t, 1)
 	c.ask(1, putCall("key", "v"))
 	c.start(4, mem.New(mem.Options{}))
@@ -300,9 +298,8 @@ func TestAReplicaThatWaitedIsHealedWhenItIsTakenIn(t *testing.T) {
 	c.eventually("nothing is said to be lost", func() bool { return damages() == 0 })
 }
 
-// A shard has been formed without what a store has of it, be that a name, or a
-// replica that waits or is sealed: a replica of the generation takes its place.
-func TestWhatIsOfAFormerGenerationMakesRoom(t *testing.T) {
+// Create replaces a reserved, empty or sealed replica of an earlier generation.
+func TestCreateReplacesAnOlderGeneration(t *testing.T) {
 	c := newCluster(t, 1)
 	c.start(4, mem.New(mem.Options{}))
 	c.eventually("a name is reserved", func() bool {
@@ -315,7 +312,7 @@ func TestWhatIsOfAFormerGenerationMakesRoom(t *testing.T) {
 		next.Generation = generation
 		c.stores[4].Order(&pdpb.Order{Shard: next, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}})
 	}
-	anew := func(generation uint32) {
+	recreate := func(generation uint32) {
 		c.eventually("a replica waits in the new generation", func() bool {
 			createIn(generation)
 			r := c.report(4)
@@ -326,19 +323,18 @@ func TestWhatIsOfAFormerGenerationMakesRoom(t *testing.T) {
 			t.Errorf("it has the spaces %v", spaces)
 		}
 	}
-	anew(2)
+	recreate(2)
 	createIn(1) // comes late
 	createIn(2)
 	c.seal(2, 1, 4)
-	anew(3)
+	recreate(3)
 	if r := c.report(4); r.Peer != former || r.Epoch.Generation != 3 {
 		t.Errorf("it has %v", r)
 	}
 }
 
-// The order to create a replica may be older than the end of its generation. What
-// the store has of that one counts when the shard is formed anew.
-func TestACreationThatComesLateLeavesASealedReplica(t *testing.T) {
+// A Create may arrive after its generation was sealed. Recovery needs the sealed data.
+func TestLateCreateKeepsASealedReplica(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	told := c.seal(1, 1, 1)[0]
@@ -349,9 +345,8 @@ func TestACreationThatComesLateLeavesASealedReplica(t *testing.T) {
 	}
 }
 
-// An addition is called off: the fence rises, and the order that comes late
-// changes nothing.
-func TestAnOrderBehindTheFenceChangesNothing(t *testing.T) {
+// An addition is canceled by raising the fence, so its late instruction has no effect.
+func TestInstructionBelowTheFenceIsIgnored(t *testing.T) {
 	c := newCluster(t, 1)
 	c.start(4, mem.New(mem.Options{}))
 	newcomer := c.create(4, 1, 2, 3, 4)
@@ -380,25 +375,25 @@ func TestALeadershipIsTransferred(t *testing.T) {
 	for range 4 {
 		c.ask(1, putCall("key", "v"))
 		former := c.leader()
-		heir := former%3 + 1
-		c.eventually("the heir leads", func() bool {
+		transferee := former%3 + 1
+		c.eventually("the transferee leads", func() bool {
 			l := c.leader()
 			c.stores[l].Order(&pdpb.Order{Shard: promised(), Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{
-				To: c.report(heir).Peer, ConfIndex: c.report(l).ConfIndex,
+				To: c.report(transferee).Peer, ConfIndex: c.report(l).ConfIndex,
 			}}})
-			return c.leader() == heir
+			return c.leader() == transferee
 		})
 	}
 }
 
 // Writes are refused while a leadership is on its way, so none is sent to a store
 // that cannot take it.
-func TestASilentStoreIsGivenNoLeadership(t *testing.T) {
+func TestNoTransferToAnUnresponsiveStore(t *testing.T) {
 	c := newCluster(t, 1)
 	c.ask(1, putCall("key", "v"))
-	heir := c.leader()%3 + 1
-	peer := c.report(heir).Peer
-	c.isolate(heir)
+	transferee := c.leader()%3 + 1
+	peer := c.report(transferee).Peer
+	c.isolate(transferee)
 	c.eventually("the leader misses it, and goes on writing", func() bool {
 		leader := c.leader() // a busy machine may change it
 		for range 20 {
@@ -416,7 +411,7 @@ func TestASilentStoreIsGivenNoLeadership(t *testing.T) {
 // A leader has left its group, and its applier is slow to find that out. Behind the
 // change stand writes, and the replica is discarded before it hears of them.
 func TestEveryRequestIsAnsweredWhenAReplicaIsDiscarded(t *testing.T) {
-	a := newAlone(t, 1, 64<<20, 8<<20)
+	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	h := a.replicas[1].running
 	id, state, conf := h.replica.Identity(), h.machine.State(), h.machine.Configuration()
 	conf.Departed = append(conf.Departed, id.Peer)
@@ -424,14 +419,14 @@ func TestEveryRequestIsAnsweredWhenAReplicaIsDiscarded(t *testing.T) {
 	h.view.Retain()
 	h.machine = shard.NewMachine(1, id.Peer, h.view, state, conf)
 	a.put(1, "key", 1)
-	for range 20 { // the worker and the recorder alone: the applier stands still
-		a.hand.Turn(0)
-		a.hand.Record()
+	for range 20 { // the applier does not run
+		a.driver.Work(0)
+		a.driver.Record()
 	}
 	if !a.appliers[0].jobs.waiting() {
 		t.Fatal("the scene is not set")
 	}
 	a.Order(&pdpb.Order{Shard: promised(2), Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: uint64(id.Peer)}}})
-	a.settle()
+	a.runUntilIdle()
 	a.wantAnswers("key")
 }

@@ -33,7 +33,7 @@ func (c *cluster) loseLog(id ident.StoreID) {
 	c.start(id, e.ProcessCrash())
 }
 
-func TestAReplicaThatLostItsLogIsTakenInUnderANewName(t *testing.T) {
+func TestReplicaRejoinsWithANewIDAfterLogLoss(t *testing.T) {
 	c := newCluster(t, 2)
 	for i := range 10 {
 		c.ask(uint64(i%2+1), putCall(fmt.Sprint("key", i), "v"))
@@ -45,8 +45,8 @@ func TestAReplicaThatLostItsLogIsTakenInUnderANewName(t *testing.T) {
 			t.Errorf("shard %d acts under the name %v, whose log is lost", r.Shard, ident.PeerID(r.Peer))
 		}
 	}
-	c.settled()
-	// Now the other two may go one after the other: the renamed one counts.
+	c.awaitVoters()
+	// The other two may now fail in turn: the new ID counts.
 	c.stop(2)
 	for i := range 10 {
 		if a := c.ask(uint64(i%2+1), getCall(fmt.Sprint("key", i))); string(a.GetGet().GetValue()) != "v" {
@@ -56,9 +56,9 @@ func TestAReplicaThatLostItsLogIsTakenInUnderANewName(t *testing.T) {
 	c.ask(1, putCall("later", "v"))
 }
 
-// settled waits until every replica runs as a voter of a configuration of
+// awaitVoters waits until every replica runs as a voter of a configuration of
 // three that names no dead one.
-func (c *cluster) settled() {
+func (c *cluster) awaitVoters() {
 	c.t.Helper()
 	c.eventually("three live names in every configuration", func() bool {
 		live := map[uint64]bool{}
@@ -80,13 +80,13 @@ func (c *cluster) settled() {
 	})
 }
 
-// Logs are lost one store after the other, many times: names go, nothing else.
+// The stores lose their logs in turn, many times. Only replica IDs change.
 func TestLogsMayBeLostAgainAndAgain(t *testing.T) {
 	c := newCluster(t, 2)
 	for round := range 6 {
 		c.ask(uint64(round%2+1), putCall(fmt.Sprint("key", round), "v"))
 		c.loseLog(ident.StoreID(round%3 + 1))
-		c.settled()
+		c.awaitVoters()
 	}
 	for round := range 6 {
 		if a := c.ask(uint64(round%2+1), getCall(fmt.Sprint("key", round))); string(a.GetGet().GetValue()) != "v" {
@@ -95,7 +95,7 @@ func TestLogsMayBeLostAgainAndAgain(t *testing.T) {
 	}
 }
 
-func TestASpaceThatNoReplicaNamesIsDropped(t *testing.T) {
+func TestOrphanedSpaceIsDropped(t *testing.T) {
 	c := newCluster(t, 1)
 	e := c.stop(1).ProcessCrash()
 	orphan, err := e.CreateSpace()
@@ -103,7 +103,7 @@ func TestASpaceThatNoReplicaNamesIsDropped(t *testing.T) {
 	c.start(1, e)
 	for _, s := range e.Spaces() {
 		if s == orphan {
-			t.Fatalf("space %d is in the catalogue of nobody and still there", orphan)
+			t.Fatalf("space %d is not in the catalogue and still exists", orphan)
 		}
 	}
 }
@@ -128,18 +128,18 @@ func TestANewerFormatIsRefusedByName(t *testing.T) {
 
 func TestGoroutinesDoNotGrowWithShards(t *testing.T) {
 	few := newCluster(t, 2)
-	before := lasting()
+	before := stableGoroutines()
 	for id := range few.stores {
 		few.stop(id)
 	}
 	many := newCluster(t, 64)
 	many.eventually(fmt.Sprintf("3 stores run as many goroutines with 64 shards as with 2: %d", before), func() bool {
-		return lasting() == before
+		return stableGoroutines() == before
 	})
 }
 
-// lasting is how many goroutines there are, without those that are about to end.
-func lasting() int {
+// stableGoroutines is how many goroutines there are, without those that are about to end.
+func stableGoroutines() int {
 	least := runtime.NumGoroutine()
 	for range 100 {
 		time.Sleep(time.Millisecond) // they end meanwhile
@@ -200,13 +200,12 @@ func TestAStoreThatDiesAtEveryStartDoesNotFillItsFileSystem(t *testing.T) {
 	}
 }
 
-// The machine loses its power, and the first start after that fails before it has
-// noted that votes and state may be lost. The next one must not take the machine for
-// one that never stood still.
-func TestALossOfPowerIsToldThoughTheFirstStartFailed(t *testing.T) {
+// The first start after a power loss fails before it records the damage. The next start must
+// still detect the power loss.
+func TestPowerLossIsReportedAfterAFailedStart(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
-	c.stop(2) // so that nobody takes the other in again, and it is healed
+	c.stop(2) // so that store 1 cannot rejoin and clear its damage record
 	e := c.stop(1).MachineCrash(0)
 	c.osBoot = "another"
 	c.dieStarting(1, e, filepath.Join(c.dir, "1"))
@@ -216,8 +215,7 @@ func TestALossOfPowerIsToldThoughTheFirstStartFailed(t *testing.T) {
 	}
 }
 
-// dieStarting begins a life that ends when it has written its files, and the
-// record that would make them count cannot be.
+// dieStarting runs a start that writes its files and fails to write the manifest.
 func (c *cluster) dieStarting(id ident.StoreID, e *mem.Engine, dir string) {
 	c.t.Helper()
 	local, err := OpenLocal(e, c.osBoot, func() uint64 { return 1 })

@@ -14,19 +14,17 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A replica is its log: one whose log is whole goes on under its name, one
-// whose log is lost must not, because it may have promised what it no longer
-// knows (RECOVERY R30, P-1).
+// A replica with an intact log keeps its ID. One that lost its log must not, because it may
+// have acknowledged entries that it no longer has (R30, P-1).
 
-// resume takes up what the last life left: the catalogue, the state in the
-// engine, the log in the segments. It begins new segments, which hold all of
-// every replica that goes on, before it lets go of the old ones (R29a).
+// resume loads the catalogue, the applied state and the logs of the previous boot. It copies
+// all logs into new segments before it removes the old ones (R29a).
 func (s *Store) resume() error {
 	rows, err := s.config.Local.replicas()
 	if err != nil {
 		return fmt.Errorf("read the catalogue: %w", err)
 	}
-	former, err := s.config.Local.vouch()
+	former, err := s.config.Local.manifest()
 	if err != nil {
 		return err
 	}
@@ -54,11 +52,11 @@ func (s *Store) resume() error {
 			renamed = append(renamed, row)
 		}
 	}
-	if err := s.recordNames(renamed, kept); err != nil {
+	if err := s.recordResumed(renamed, kept); err != nil {
 		return err
 	}
 	for _, space := range s.config.Engine.Spaces() {
-		if space != engine.Local && !named(rows, space) {
+		if space != engine.Local && !inCatalogue(rows, space) {
 			if err := s.config.Engine.DropSpace(space); err != nil {
 				return fmt.Errorf("drop a space that no replica uses: %w", err)
 			}
@@ -67,7 +65,7 @@ func (s *Store) resume() error {
 	return s.beginSegments()
 }
 
-func named(rows []*localpb.Replica, space engine.Space) bool {
+func inCatalogue(rows []*localpb.Replica, space engine.Space) bool {
 	for _, row := range rows {
 		if row.State != localpb.ReplicaState_REPLICA_STATE_RESERVED && engine.Space(row.Space) == space {
 			return true
@@ -76,8 +74,8 @@ func named(rows []*localpb.Replica, space engine.Space) bool {
 	return false
 }
 
-// resumeRow takes up one replica. It reports whether the row changed.
-func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k kept) (renamed bool, err error) {
+// resumeRow loads one replica. It reports whether the row changed.
+func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	switch row.State {
 	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
@@ -99,45 +97,45 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k ke
 		view.Release()
 		return false, fmt.Errorf("resume the replica of shard %v: %w", id, err)
 	}
-	s.workerOf(id).enlist(h)
+	s.workerOf(id).addReplica(h)
 	s.replicas[id] = &lifecycle{shard: id, phase: phaseRunning, reported: reported{running: h}}
 	return uint64(h.replica.Identity().Peer) != former, nil
 }
 
-// resumeSealed takes up a sealed replica. It keeps the name that it has not used
-// yet, unless the disk may have forgotten that it was used.
-func (s *Store) resumeSealed(row *localpb.Replica, k kept) (renamed bool, err error) {
+// resumeSealed loads a sealed replica. It keeps its unused ID, unless a suspect disk may have
+// lost the record of its use.
+func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
-		s.damage(k, id)
-		row.Peer, renamed = uint64(s.mint()), true
+		s.noteDamage(k, id)
+		row.Peer, renamed = uint64(s.newReplicaID()), true
 	}
-	d, err := s.loadDormant(row, k.damages[id])
+	d, err := s.loadSealed(row, k.damages[id])
 	if err != nil {
-		return false, fmt.Errorf("take up the sealed replica of shard %v: %w", id, err)
+		return false, fmt.Errorf("load the sealed replica of shard %v: %w", id, err)
 	}
 	s.replicas[id] = &lifecycle{shard: id, phase: phaseSealed, reported: reported{sealed: d}}
 	return renamed, nil
 }
 
-// resumeReplica lets a replica go on under its name, or gives it a new one.
-func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, k kept, view engine.View) (*hosted, error) {
+// resumeReplica restarts a replica, with a new ID if its log is lost.
+func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, k replicaRecords, view engine.View) (*replicaHandle, error) {
 	state, conf, err := shard.Load(view)
 	if err != nil {
 		return nil, err
 	}
-	log, lost := s.keptLog(ident.PeerID(row.Peer), recovery, state, conf)
+	log, lost := s.restoreLog(ident.PeerID(row.Peer), recovery, state, conf)
 	removed := conf.Left(ident.PeerID(row.Peer))
 	switch {
 	case lost != nil && removed:
-		// It can vote no more, and is left to be discarded.
+		// It can no longer vote, and waits to be discarded.
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))
 	case lost != nil:
-		s.damage(k, ident.ShardID(row.Shard.Id))
+		s.noteDamage(k, ident.ShardID(row.Shard.Id))
 		former := ident.PeerID(row.Peer)
-		row.Peer = uint64(s.mint())
+		row.Peer = uint64(s.newReplicaID())
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))
-		s.log.Warn("a replica has lost its log and with it its name; it asks its group to be taken in under a new one",
+		s.log.Warn("log lost; rejoining with a new replica ID",
 			"shard", row.Shard.Id, "former", former, "replica", ident.PeerID(row.Peer), "applied", state.Applied.Index, "cause", lost)
 	}
 	id := shard.Identity{Shard: ident.ShardID(row.Shard.Id), Generation: state.Generation, Peer: ident.PeerID(row.Peer)}
@@ -145,33 +143,32 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	if err != nil {
 		return nil, err
 	}
-	replica.Durable(state.Applied.Index) // with the record of this boot, if not before
+	replica.Durable(state.Applied.Index) // beginSegments syncs it at the latest
 	if lost != nil && removed {
 		replica.Retire(s.noReplica(id.Shard))
 	}
 	view.Retain() // one holder is the machine, the other h
-	h := &hosted{
+	h := &replicaHandle{
 		shard: id.Shard, row: row.Shard, view: view, replica: replica,
 		machine: shard.NewMachine(id.Shard, id.Peer, view, state, conf),
 		damage:  k.damages[id.Shard],
 	}
-	h.keepVote(k, log.HardState())
+	h.restoreVote(k, log.HardState())
 	switch {
 	case removed || conf.Index == 0:
-		// Nobody has to take it back, or everybody still has to take it in.
+		// It does not rejoin: it was removed, or has never been a member.
 	case lost != nil:
-		h.renamed = lost.Error()
+		h.rejoinReason = lost.Error()
 	case !slices.Contains(conf.Members(), id.Peer):
-		h.renamed = "an earlier life lost its log and died before the group had taken it in"
+		h.rejoinReason = "it lost its log, and the store restarted before it had rejoined"
 	}
 	h.appliedIndex.Store(state.Applied.Index)
 	h.time.Store(state.Time)
 	return h, nil
 }
 
-// keptLog returns the log that a replica goes on with under its name, or why
-// the name is dead (R30).
-func (s *Store) keptLog(peer ident.PeerID, recovery *segment.Recovery, state shard.State, conf shard.Configuration) (*raftlog.Log, error) {
+// restoreLog returns a replica's log, or why its ID must not be used again (R30).
+func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state shard.State, conf shard.Configuration) (*raftlog.Log, error) {
 	if s.config.Suspect != nil {
 		return nil, fmt.Errorf("the state on the disk is older than what was synced: %w", s.config.Suspect)
 	}
@@ -200,15 +197,14 @@ func whyLost(r *segment.Recovery, peer ident.PeerID) error {
 	return errors.New("no file holds it")
 }
 
-// mint makes a name that was never used (R2).
-func (s *Store) mint() ident.PeerID {
-	s.minted++
-	return ident.NewPeerID(s.config.Store, s.config.Boot, s.minted)
+// newReplicaID returns an ID that was never used (R2).
+func (s *Store) newReplicaID() ident.PeerID {
+	s.lastSequence++
+	return ident.NewPeerID(s.config.Store, s.config.Boot, s.lastSequence)
 }
 
-// recordNames enters new names in the catalogue before anybody hears of them.
-// With them it writes the votes that are not recorded yet, and what was lost.
-func (s *Store) recordNames(rows []*localpb.Replica, k kept) error {
+// recordResumed syncs new IDs, unrecorded votes and damage before any message is sent.
+func (s *Store) recordResumed(rows []*localpb.Replica, k replicaRecords) error {
 	if len(rows)+len(k.votes)+len(k.damages) == 0 {
 		return nil
 	}
@@ -224,13 +220,13 @@ func (s *Store) recordNames(rows []*localpb.Replica, k kept) error {
 		putDamage(b, id, k.damages[id])
 	}
 	if err := s.config.Engine.Commit(b, true); err != nil {
-		return fmt.Errorf("record the new names of %d replicas: %w", len(rows), err)
+		return fmt.Errorf("record the new IDs of %d replicas: %w", len(rows), err)
 	}
 	return nil
 }
 
-// beginSegments writes the images into new files, vouches for them, and only
-// then removes the old ones. No message leaves before it returns.
+// beginSegments writes the logs into new files, records them in the manifest, and only then
+// removes the old files. No message is sent before it returns.
 func (s *Store) beginSegments() error {
 	vouch := segment.Vouch{Boot: s.config.Boot, Sequences: make([]segment.Span, len(s.workers))}
 	for i, w := range s.workers {
@@ -243,10 +239,10 @@ func (s *Store) beginSegments() error {
 	}
 	b := s.config.Engine.NewBatch()
 	defer b.Release()
-	putVouch(b, vouch)
-	s.config.Local.putTakenUp(b)
+	putManifest(b, vouch)
+	s.config.Local.putResumed(b)
 	if err := s.config.Local.dropTails(b); err != nil {
-		return fmt.Errorf("drop what a clean stop kept of the logs: %w", err)
+		return fmt.Errorf("delete the saved log tails: %w", err)
 	}
 	if err := s.config.Engine.Commit(b, true); err != nil {
 		return fmt.Errorf("record the files of the log: %w", err)
@@ -256,8 +252,8 @@ func (s *Store) beginSegments() error {
 			return err
 		}
 	}
-	s.recorder.vouch = vouch
-	// How much of what the last life applied is synced, nobody knows.
-	s.hurry.ring()
+	s.recorder.manifest = vouch
+	// The state that the previous boot applied may not be synced.
+	s.syncNow.notify()
 	return s.config.Segments.Sweep()
 }

@@ -9,27 +9,25 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 )
 
-// kept is what the local space keeps of replicas beside the catalogue: whom the
-// store voted for, and what a lost log may have taken with it. Both matter when
-// a shard is formed anew without one of its stores (R22).
-type kept struct {
+// replicaRecords holds the store's votes, and damage records of possible data loss. Recovering
+// a shard without one of its stores depends on both (R22).
+type replicaRecords struct {
 	votes   map[ident.ShardID]*localpb.Vote
 	damages map[ident.ShardID]*localpb.Damage
 }
 
-func (s *Store) readRecords() (k kept, err error) {
+func (s *Store) readRecords() (k replicaRecords, err error) {
 	if k.votes, err = s.config.Local.votes(); err != nil {
 		return k, fmt.Errorf("read the votes: %w", err)
 	}
 	if k.damages, err = s.config.Local.damages(); err != nil {
-		return k, fmt.Errorf("read what lost logs took with them: %w", err)
+		return k, fmt.Errorf("read the damage records: %w", err)
 	}
 	return k, nil
 }
 
-// damage adds to what a replica must tell, when its log is lost or its state
-// suspect.
-func (s *Store) damage(k kept, id ident.ShardID) {
+// noteDamage records possible data loss after a lost log or on a suspect disk.
+func (s *Store) noteDamage(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId
 	if s.config.Suspect == nil && !powerLost {
@@ -42,10 +40,9 @@ func (s *Store) damage(k kept, id ident.ShardID) {
 	k.damages[id] = d
 }
 
-// keepVote takes up the votes of former lives. One that a life had published and
-// not recorded when it died may leave in this one unasked, because raft has cast
-// it: so it is recorded before anything leaves (R4).
-func (h *hosted) keepVote(k kept, hard raftpb.HardState) {
+// restoreVote loads the votes of earlier boots. A vote that reached the log but not its record
+// may be resent by Raft, so it is recorded before any message is sent (R4).
+func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())
 	peer := uint64(h.replica.Identity().Peer)

@@ -13,80 +13,74 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A clean stop keeps of every log what its state has not taken in (R9), so that
-// the names survive a planned restart of the machine, which takes the memory
-// that the segments lie in. If they are there after all they count, since they
-// hold more: what followers may still have to catch up from.
+// A clean stop saves the unapplied tail of every log (R9), so that replica IDs survive a
+// planned reboot, which erases the segments. Segments that still exist are preferred: they
+// also hold older entries for followers.
 //
-// One synced batch writes all tails. The batch with which the next life begins
-// its own segments removes them, so a tail is never used twice: before a message
-// of a later life can leave, it is gone. A start that fails before that has
-// promised nothing, and finds the tails again.
+// One synced batch writes all tails. The next boot deletes them in the batch that records its
+// own segments, before it sends any message, so a tail is never used twice. A start that fails
+// earlier has acknowledged nothing and leaves the tails in place.
 
-// Bounds of what a clean stop writes. A replica that has more to keep loses its
-// name if the memory goes.
+// Bounds of the saved tails. A replica with a longer one gets a new ID after a reboot.
 const (
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )
 
-// keepTails makes a stop clean, after the loops have ended. If it fails, or
-// cannot be, the segments stay what counts.
-func (s *Store) keepTails() error {
+// saveTails runs after the loops have ended. If it fails, only the segments remain.
+func (s *Store) saveTails() error {
 	if s.faulted.Load() {
 		return nil
 	}
-	s.applyRest()
-	s.takeUpRest()
+	s.applyRemaining()
+	s.handleFinished()
 	if s.faulted.Load() {
 		return nil
 	}
 	if s.config.Segments.Disk() {
-		return s.keepDisk()
+		return s.syncDisk()
 	}
 	b := s.config.Engine.NewBatch()
 	defer b.Release()
 	room := maxTailsBytes
 	for _, w := range s.workers {
 		for _, h := range w.byShard {
-			room -= s.keepTail(b, h, room)
+			room -= s.saveTail(b, h, room)
 		}
 	}
 	if err := s.config.Engine.Commit(b, true); err != nil {
-		return fmt.Errorf("keep the ends of the logs over a stop: %w", err)
+		return fmt.Errorf("save the log tails: %w", err)
 	}
 	return nil
 }
 
-// applyRest applies what is committed and was not yet: the less is left to
-// keep, and its clients learn of it.
-func (s *Store) applyRest() {
+// applyRemaining applies the committed runs, which shortens the tails and answers clients.
+func (s *Store) applyRemaining() {
 	for _, w := range s.workers {
 		for _, h := range w.byShard {
-			w.applier.jobs.post(w.starve(h)...)
+			w.applier.jobs.post(w.drainQueue(h)...)
 		}
-		w.applier.turn()
+		w.applier.runOnce()
 	}
 }
 
-// takeUpRest has the workers hear what their appliers have finished last. A
-// replica that is founded stands in the catalogue, so its name needs a log; one
-// that was switched to another state has a log that fits it only then. A founding
-// that has not come so far is named nowhere that counts, and is begun anew when it
-// is ordered again.
-func (s *Store) takeUpRest() {
+// handleFinished handles the appliers' last results. A created replica is in the catalogue, so
+// it needs a tail. After a snapshot install the log fits the state only once the event is
+// handled. An unfinished creation is not in the catalogue, and the placement driver repeats
+// it.
+func (s *Store) handleFinished() {
 	for _, w := range s.workers {
-		for _, e := range w.inbox.takeFinished() {
-			e.happen(w)
+		for _, e := range w.inbox.extractFinished() {
+			e.handle(w)
 		}
 	}
 }
 
-// keepTail writes the tail of one replica and returns its size. One that is not
-// a voter yet has nothing to lose but a name that nobody counts on; one whose
-// switch to another state has failed has a log that does not fit its state.
-func (s *Store) keepTail(b engine.Batch, h *hosted, room int) int {
-	if h.renamed != "" || h.replica.Switching() {
+// saveTail writes one replica's tail and returns its size. It skips a rejoining replica, whose
+// ID no quorum depends on yet, and one with an unfinished snapshot install, whose log does not
+// fit its state.
+func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
+	if h.rejoinReason != "" || h.replica.Switching() {
 		return 0
 	}
 	id, state := h.replica.Identity(), h.machine.State()
@@ -103,7 +97,7 @@ func (s *Store) keepTail(b engine.Batch, h *hosted, room int) int {
 		tail.Entries = append(tail.Entries, &localpb.Entry{Term: e.Term, Type: uint32(e.Type), Data: e.Data})
 	}
 	if bytes > min(maxTailBytes, room) {
-		s.log.Warn("the end of a log is too long to be kept over a stop; its replica comes back under a new name",
+		s.log.Warn("log tail too large to save; after a reboot the replica rejoins with a new ID",
 			"shard", id.Shard, "replica", id.Peer, "bytes", bytes)
 		return 0
 	}
@@ -111,8 +105,8 @@ func (s *Store) keepTail(b engine.Batch, h *hosted, room int) int {
 	return bytes
 }
 
-// keepDisk makes the log and the state on the disk whole. They need no tails.
-func (s *Store) keepDisk() error {
+// syncDisk syncs the log and the state. A log on disk needs no tails.
+func (s *Store) syncDisk() error {
 	for _, w := range s.workers {
 		u := w.logs.writer.Unkept()
 		if err := u.Sync(); err != nil {
@@ -123,14 +117,14 @@ func (s *Store) keepDisk() error {
 	return s.config.Engine.Sync()
 }
 
-// keptTail is the log of a replica whose last life stopped cleanly.
-func keptTail(row *localpb.Replica, tail *localpb.Tail, state shard.State) (raftlog.Kept, error) {
+// logFromTail rebuilds a replica's log from its saved tail.
+func logFromTail(row *localpb.Replica, tail *localpb.Tail, state shard.State) (raftlog.Kept, error) {
 	at := raftlog.Position{Index: tail.AppliedIndex, Term: tail.AppliedTerm}
 	switch {
 	case tail.Peer != row.Peer:
-		return raftlog.Kept{}, fmt.Errorf("the end of the log that a clean stop kept is that of %v", ident.PeerID(tail.Peer))
+		return raftlog.Kept{}, fmt.Errorf("the saved log tail belongs to replica %v", ident.PeerID(tail.Peer))
 	case at != state.Applied:
-		return raftlog.Kept{}, fmt.Errorf("a clean stop kept the end of the log behind %v, and the state stands at %v", at, state.Applied)
+		return raftlog.Kept{}, fmt.Errorf("the saved log tail starts after %v, but the applied state is at %v", at, state.Applied)
 	}
 	kept := raftlog.Kept{
 		Shard: ident.ShardID(row.Shard.Id), Generation: tail.Generation, Peer: ident.PeerID(tail.Peer),
@@ -145,11 +139,11 @@ func keptTail(row *localpb.Replica, tail *localpb.Tail, state shard.State) (raft
 	return kept, nil
 }
 
-// addTails takes the tails in where the segments are gone.
+// addTails uses the saved tails of the replicas whose segments are gone.
 func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) error {
 	tails, err := s.config.Local.tails()
 	if err != nil {
-		return fmt.Errorf("read what a clean stop kept of the logs: %w", err)
+		return fmt.Errorf("read the saved log tails: %w", err)
 	}
 	for _, row := range rows {
 		tail := tails[ident.ShardID(row.Shard.Id)]
@@ -160,7 +154,7 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 		if err != nil {
 			return fmt.Errorf("read the state of shard %d: %w", row.Shard.Id, err)
 		}
-		if kept, err := keptTail(row, tail, state); err != nil {
+		if kept, err := logFromTail(row, tail, state); err != nil {
 			recovery.Lost[ident.PeerID(row.Peer)] = err
 		} else {
 			recovery.Kept[kept.Peer] = kept

@@ -15,67 +15,66 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// hosted is a replica that runs here.
-type hosted struct {
+// replicaHandle is a running replica, shared by the loops.
+type replicaHandle struct {
 	shard   ident.ShardID
-	row     *metapb.Shard  // as promised by the placement driver when it was formed
+	row     *metapb.Shard  // the placement driver's record when the replica was created
 	view    engine.View    // set by the worker under the store's mutex
 	machine *shard.Machine // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
 
 	// Owned by the worker.
-	replica   *shard.Replica
-	awake     bool
-	sleep     sleep
-	renamed   string // why it gave up its former name, until it has joined
-	damage    *localpb.Damage
-	maxVote   uint64 // the greatest term that the store voted in, under whatever name
-	touched   bool
-	unapplied []job // committed, on their way to the applier
-	place     place
-	reaping   bool // the removal of what has expired is under way
-	raising   bool // a RaiseLevel command is proposed
-	// yields is the tick from which on its leadership is offered, while the clock
-	// is astray.
-	yields uint64
+	replica      *shard.Replica
+	permitted    bool
+	quiescence   quiescence
+	rejoinReason string // why it has a new ID; empty once it has rejoined
+	damage       *localpb.Damage
+	maxVote      uint64 // the highest term that the store voted in, under any replica ID
+	touched      bool
+	unapplied    []job // committed, not yet passed to the applier
+	queueState   queueState
+	reaping      bool // a removal of expired records is in progress
+	raising      bool // a RaiseLevel command is proposed
+	// nextTransferTick is the earliest next leadership transfer for a skewed clock.
+	nextTransferTick uint64
 
-	// Published by the applier after each commit, and by the worker when it
-	// switches the view to a snapshot's. The time is that which the shard had come
-	// to; what the view shows may be later, never earlier: a stale read is served
-	// from the one if the other is young enough.
+	// Published by the applier after each commit, and by the worker after a snapshot. The view may
+	// be newer than time but never older, because time decides whether the view may serve a stale
+	// read.
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
 	nextDue      atomic.Uint64 // no record expires before
 	level        risingLevel
-	// inFlight are the bytes of its requests that are not answered.
+	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
-	// served counts the requests that it took on.
+	// served counts the admitted requests.
 	served served
 	// Published by the worker, loaded by anyone.
-	status atomic.Pointer[description]
+	status atomic.Pointer[replicaStatus]
 }
 
-// description is what a replica is like, for people and the placement driver.
-type description struct {
+// replicaStatus is a copy of a replica's state for reports.
+type replicaStatus struct {
 	shard.Status
-	renamed string
+	rejoinReason string
 }
 
-// describe publishes what the replica is like now.
-func (h *hosted) describe() { h.status.Store(&description{h.replica.Status(), h.renamed}) }
+func (h *replicaHandle) publishStatus() {
+	h.status.Store(&replicaStatus{h.replica.Status(), h.rejoinReason})
+}
 
 // vote is the record of a vote of the replica.
-func (h *hosted) vote(hard raftpb.HardState) *localpb.Vote {
+func (h *replicaHandle) vote(hard raftpb.HardState) *localpb.Vote {
 	return &localpb.Vote{Peer: uint64(h.replica.Identity().Peer), Term: hard.Term, Vote: hard.Vote, MaxTerm: h.maxVote}
 }
 
-func (h *hosted) epoch() *metapb.Epoch {
+func (h *replicaHandle) epoch() *metapb.Epoch {
 	return &metapb.Epoch{Generation: h.row.Generation, Version: h.row.Version}
 }
 
-// checkEpoch compares what the router knows of the shard with what is.
-func (h *hosted) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
+// checkEpoch refuses a request that was routed with another epoch.
+func (h *replicaHandle) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
 	if e.GetGeneration() == h.row.Generation && e.GetVersion() == h.row.Version {
 		return nil
 	}
@@ -86,9 +85,9 @@ func (h *hosted) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
 	return d
 }
 
-// others are the stores of the group's other voters, as far as the replica
-// knows. One that waits knows only who may be one.
-func (h *hosted) others() []ident.StoreID {
+// otherVoterStores lists the stores of the other voters. A replica without a configuration
+// lists all stores that may host one.
+func (h *replicaHandle) otherVoterStores() []ident.StoreID {
 	var stores []ident.StoreID
 	own, conf := h.replica.Identity().Peer.Store(), h.replica.Configuration()
 	for _, p := range conf.Voters {

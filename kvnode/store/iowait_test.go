@@ -11,14 +11,14 @@ import (
 // While reads wait for the disk there are processors for all of them, and each
 // reader takes few. Then all is as before.
 func TestReadsThatWaitDoSoTogether(t *testing.T) {
-	if timesOfThread() == (times{}) {
+	if timesOfThread() == (threadTimes{}) {
 		t.Skip("this kernel does not count the times of threads")
 	}
-	d, before := newDisk(nil, true), runtime.GOMAXPROCS(0)
+	d, before := newIOWaitDetector(nil, true), runtime.GOMAXPROCS(0)
 	watch := func(calls int, nanoseconds int64) {
 		for range calls {
-			d.calls.Store(watched - 1) // this one is looked at
-			d.watch(func() {
+			d.calls.Store(sampleEvery - 1) // this one is looked at
+			d.measure(func() {
 				if nanoseconds > 0 {
 					_ = unix.Nanosleep(&unix.Timespec{Nsec: nanoseconds}, nil) // as a disk has a thread wait
 				}
@@ -26,14 +26,14 @@ func TestReadsThatWaitDoSoTogether(t *testing.T) {
 		}
 	}
 	watch(8, 2*longWait.Nanoseconds())
-	if got := runtime.GOMAXPROCS(0); got != before+diskReads || d.share(3*diskReads) != 3 {
-		t.Errorf("reads wait: %d processors instead of %d, a reader takes %d", got, before+diskReads, d.share(3*diskReads))
+	if got := runtime.GOMAXPROCS(0); got != before+diskReads || d.batchSize(3*diskReads) != 3 {
+		t.Errorf("reads wait: %d processors instead of %d, a reader takes %d", got, before+diskReads, d.batchSize(3*diskReads))
 	}
-	if watch(100, 0); time.Since(d.changed) < diskMood && d.share(1) != 1 {
+	if watch(100, 0); time.Since(d.changed) < minSwitchInterval && d.batchSize(1) != 1 {
 		t.Error("it changed its mind at once")
 	}
 	d.changed = time.Time{} // long ago
-	if watch(100, 0); runtime.GOMAXPROCS(0) != before || d.share(1) != maxReadBatch {
+	if watch(100, 0); runtime.GOMAXPROCS(0) != before || d.batchSize(1) != maxReadBatch {
 		t.Errorf("nothing waits: %d processors instead of %d", runtime.GOMAXPROCS(0), before)
 	}
 	d.changed = time.Time{}
@@ -44,10 +44,10 @@ func TestReadsThatWaitDoSoTogether(t *testing.T) {
 }
 
 func TestWithoutReadBoostWaitsAreOnlyMeasured(t *testing.T) {
-	d, before := newDisk(nil, false), runtime.GOMAXPROCS(0)
+	d, before := newIOWaitDetector(nil, false), runtime.GOMAXPROCS(0)
 	defer d.close()
 	for range 8 {
-		d.note(true)
+		d.observe(true)
 	}
 	if got := runtime.GOMAXPROCS(0); got != before || d.waits.Load() <= manyWaits {
 		t.Errorf("GOMAXPROCS went from %d to %d; %d of 1000 reads waited", before, got, d.waits.Load())

@@ -5,29 +5,29 @@ import (
 	"time"
 )
 
-// told is an event that takes note of itself.
-type told bool
+// flagEvent records that it was handled.
+type flagEvent bool
 
-func (t *told) happen(*worker) { *t = true }
+func (t *flagEvent) handle(*worker) { *t = true }
 
-// What rests on the log waits until the log is on the disk (R31).
-func TestWhatRestsOnALogOnADiskWaitsForTheSync(t *testing.T) {
+// Events that depend on the log wait until it is synced (R31).
+func TestEventsWaitForTheDiskLogSync(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) { c.disk = true })
 	c.end(1, func(s *Store) error {
 		s.halt()
 		w := s.workers[0]
-		var happened told
-		w.whenKept(&happened)
+		var happened flagEvent
+		w.whenPersisted(&happened)
 		if happened {
 			t.Error("it happens before the sync")
 		}
 		for range 3 { // one sync may have been under way
-			w.turn()
+			w.runOnce()
 			if happened {
 				break
 			}
-			w.keep()
-			w.keeper.turn()
+			w.startLogSync()
+			w.logSyncer.runOnce()
 		}
 		if !happened {
 			t.Error("it does not happen when the log is synced")
@@ -37,19 +37,18 @@ func TestWhatRestsOnALogOnADiskWaitsForTheSync(t *testing.T) {
 	})
 }
 
-// Where the log lies on a disk, nothing is applied until it is synced. So a disk that
-// does not answer has nothing to commit either, and must not pass for idle.
-func TestALogThatIsNotSyncedIsSlow(t *testing.T) {
+// With a log on disk, a hanging sync also stops all commits. The store must not look idle.
+func TestHangingLogSyncCountsAsSlow(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) { c.disk = true })
 	c.end(1, func(s *Store) error {
 		s.halt()
 		w := s.workers[0]
-		for w.logs.keeping { // a sync was under way
-			w.keeper.turn()
-			w.turn()
+		for w.logs.syncing { // a sync was under way
+			w.logSyncer.runOnce()
+			w.runOnce()
 		}
-		w.whenKept(new(told))
-		w.keep()
+		w.whenPersisted(new(flagEvent))
+		w.startLogSync()
 		const long = 50 * time.Millisecond
 		time.Sleep(long) // nothing happens meanwhile
 		for range 3 {
@@ -57,7 +56,7 @@ func TestALogThatIsNotSyncedIsSlow(t *testing.T) {
 				t.Errorf("a write takes %v, and has taken more than %v", took, long)
 			}
 		}
-		w.keeper.turn()
+		w.logSyncer.runOnce()
 		for range 20 {
 			s.WriteMicros()
 		}

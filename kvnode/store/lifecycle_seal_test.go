@@ -35,7 +35,7 @@ func (c *cluster) order(id ident.StoreID, promised *metapb.Shard, step any) {
 	c.stores[id].Order(o)
 }
 
-// seal ends a generation of shard 1 on stores and returns what they tell.
+// seal ends a generation of shard 1 on stores and returns their reports.
 func (c *cluster) seal(generation uint32, attempt uint64, ids ...ident.StoreID) []*pdpb.ReplicaReport {
 	c.t.Helper()
 	var told []*pdpb.ReplicaReport
@@ -50,8 +50,7 @@ func (c *cluster) seal(generation uint32, attempt uint64, ids ...ident.StoreID) 
 	return told
 }
 
-// formation begins a generation at the greatest state of those who told; absent
-// stores stay members under the names that they have.
+// formation starts a generation at the newest reported state. Absent stores keep their IDs.
 func (c *cluster) formation(generation uint32, attempt uint64, told []*pdpb.ReplicaReport, absent ...ident.StoreID) *metapb.Shard {
 	base := slices.MaxFunc(told, func(a, b *pdpb.ReplicaReport) int { return cmp.Compare(a.Applied, b.Applied) })
 	f := &metapb.Formation{
@@ -67,8 +66,8 @@ func (c *cluster) formation(generation uint32, attempt uint64, told []*pdpb.Repl
 	return &metapb.Shard{Id: 1, Version: 1, Generation: generation, Formation: f, Seal: &metapb.Seal{Attempt: attempt}}
 }
 
-// formAnew orders a formation until every store acts in it as a voter.
-func (c *cluster) formAnew(promised *metapb.Shard) {
+// recoverShard repeats Form until every store votes in the new generation.
+func (c *cluster) recoverShard(promised *metapb.Shard) {
 	c.t.Helper()
 	c.eventually(fmt.Sprint("all act in generation ", promised.Generation), func() bool {
 		acting := 0
@@ -81,10 +80,10 @@ func (c *cluster) formAnew(promised *metapb.Shard) {
 		return acting == len(c.stores)
 	})
 	c.generation = promised.Generation
-	c.settled()
+	c.awaitVoters()
 }
 
-func TestASealedReplicaTellsAndDoesNotActAgain(t *testing.T) {
+func TestSealedReplicaReportsAndStaysStopped(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	former := c.report(1).Peer
@@ -111,8 +110,8 @@ func TestASealedReplicaTellsAndDoesNotActAgain(t *testing.T) {
 	}
 }
 
-// The loss that a log in memory invites: a write is acknowledged by one store
-// alone, all others forget it. The group is formed anew from what that one has.
+// One store applies and acknowledges a write, then all lose their logs. Recovery must start
+// from that store's state.
 func TestAWriteThatOnlyOneStoreHasAppliedIsKept(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
@@ -136,7 +135,7 @@ func TestAWriteThatOnlyOneStoreHasAppliedIsKept(t *testing.T) {
 	if told[leader-1].Applied <= told[others[0]-1].Applied {
 		t.Fatalf("the scene is not set: %v", told)
 	}
-	c.formAnew(c.formation(2, 1, told))
+	c.recoverShard(c.formation(2, 1, told))
 	c.expect(5)
 	if a := c.ask(1, getCall("last")); string(a.GetGet().GetValue()) != "v" {
 		t.Errorf("last: %v", a)
@@ -156,25 +155,25 @@ func (c *cluster) cutCommits(id ident.StoreID) {
 	c.cut[id] = c.report(id).Commit
 }
 
-// held takes from a message what would let a store commit more than it may.
-func (c *cluster) held(to ident.StoreID, e *transport.Envelope) {
+// limitCommit takes from a message what would let a store commit more than it may.
+func (c *cluster) limitCommit(to ident.StoreID, e *transport.Envelope) {
 	if limit, cut := c.cut[to]; cut {
 		e.Message.Commit = min(e.Message.Commit, limit)
 	}
 }
 
-func TestAStoreThatWasNotThereTakesTheStateOfTheOthers(t *testing.T) {
+func TestStoreThatMissedRecoveryGetsASnapshot(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	c.loseLog(1)
 	c.loseLog(2)
 	promised := c.formation(2, 1, c.seal(1, 1, 1, 2), 3)
-	c.formAnew(promised)
+	c.recoverShard(promised)
 	c.write(10)
 	c.expect(10)
 }
 
-func TestAReplicaActsAgainWhenItsAttemptWasRetired(t *testing.T) {
+func TestUnsealRestartsTheReplica(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	told := c.seal(1, 4, 1)
@@ -185,7 +184,7 @@ func TestAReplicaActsAgainWhenItsAttemptWasRetired(t *testing.T) {
 	if got := c.report(1).Peer; got != told[0].Peer {
 		t.Errorf("it acts as %v, and told %v", ident.PeerID(got), ident.PeerID(told[0].Peer))
 	}
-	c.settled()
+	c.awaitVoters()
 	c.expect(5)
 }
 
@@ -206,11 +205,11 @@ func TestEveryRequestIsAnsweredWhenAReplicaIsSealed(t *testing.T) {
 	open.Wait()
 }
 
-func TestASuspectDiskIsToldWhenTheShardIsSealed(t *testing.T) {
+func TestSealReportsASuspectDisk(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	c.config = func(config *Config) { config.Suspect = fmt.Errorf("it lost a batch") }
-	c.stop(2) // so that nobody takes the other in again
+	c.stop(2) // so that store 1 cannot rejoin
 	c.restart(1)
 	c.config = func(*Config) {}
 	c.restart(1) // the mark beside the database says nothing any more
@@ -219,12 +218,12 @@ func TestASuspectDiskIsToldWhenTheShardIsSealed(t *testing.T) {
 	}
 }
 
-// A life publishes a vote and dies before it has recorded it. The vote may leave
-// in the next life, so that life records it first.
-func TestAVoteThatWasPublishedIsRecordedByTheNextLife(t *testing.T) {
+// A store crashes between publishing and recording a vote. The next boot may resend the vote,
+// so it records it first.
+func TestPublishedVoteIsRecordedAfterRestart(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(1)
-	id := c.leader() // who leads has voted; another may have come to the group after the election
+	id := c.leader() // a leader has voted; a follower may have missed the election
 	e := c.stop(id)
 	b := e.NewBatch()
 	voted := c.vote(e)
@@ -255,12 +254,12 @@ func (c *cluster) vote(e *mem.Engine) *localpb.Vote {
 
 // A write is committed and on its way to the applier when the replica is sealed.
 // What the store tells must include it, for its client will be answered.
-func TestASealedReplicaTellsWhatItsApplierHadInHand(t *testing.T) {
-	a := newAlone(t, 1, 64<<20, 8<<20)
+func TestSealReportIncludesQueuedApplies(t *testing.T) {
+	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	a.put(1, "k", 1)
-	for range 20 { // the worker and the recorder alone: the applier stands still
-		a.hand.Turn(0)
-		a.hand.Record()
+	for range 20 { // the applier does not run
+		a.driver.Work(0)
+		a.driver.Record()
 	}
 	if a.answered["k"] != nil || !a.appliers[0].jobs.waiting() {
 		t.Fatal("the scene is not set")
@@ -270,15 +269,15 @@ func TestASealedReplicaTellsWhatItsApplierHadInHand(t *testing.T) {
 		Step:  &pdpb.Order_Seal{Seal: &pdpb.Seal{Generation: 1, Attempt: 1}},
 	})
 	for range 20 {
-		a.hand.Turn(0)
-		a.hand.Record()
+		a.driver.Work(0)
+		a.driver.Record()
 		for _, r := range a.Report() {
 			if r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED {
 				t.Fatalf("it tells before its applier has finished: %v", r)
 			}
 		}
 	}
-	a.settle()
+	a.runUntilIdle()
 	told := a.Report()[0]
 	if a.answered["k"].GetPut() == nil || told.Sealed == nil {
 		t.Fatalf("answered %v, told %v", a.answered["k"], told)
@@ -288,11 +287,10 @@ func TestASealedReplicaTellsWhatItsApplierHadInHand(t *testing.T) {
 	}
 }
 
-// A state has arrived for a replica and raft has yet to decide on it when the replica
-// is sealed. The store must make room again, or it would take no other state of the
-// shard, not even the one to begin the next generation with.
-func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
-	a := newAlone(t, 1, 64<<20, 8<<20)
+// A replica is sealed before Raft accepts its staged snapshot. The slot must be released, or
+// the store would refuse even the snapshot that starts the next generation.
+func TestSealReleasesAStagedSnapshot(t *testing.T) {
+	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	h := a.replicas[1].running
 	id := h.replica.Identity()
 	space, err := a.config.Engine.CreateSpace()
@@ -300,7 +298,7 @@ func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := false
-	r := &reception{store: a.Store, hosted: h, space: space, done: func(bool) { ended = true }, header: snapshot.Header{
+	r := &incomingSnapshot{store: a.Store, hosted: h, space: space, done: func(bool) { ended = true }, header: snapshot.Header{
 		Shard: 1, Generation: id.Generation, From: ident.NewPeerID(2, 1, 1), To: id.Peer,
 		Message: raftpb.Message{
 			Type: raftpb.MsgSnap, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: h.replica.Term(),
@@ -308,12 +306,12 @@ func TestASealedReplicaGivesBackTheStateThatItWasOffered(t *testing.T) {
 		},
 	}}
 	a.replicas[1].incoming, a.incomingCount = r, 1
-	a.workers[0].inbox.post(arrived{r})
+	a.workers[0].inbox.post(snapshotStaged{r})
 	a.Order(&pdpb.Order{
 		Shard: &metapb.Shard{Id: 1, Version: 1, Generation: 1},
 		Step:  &pdpb.Order_Seal{Seal: &pdpb.Seal{Generation: 1, Attempt: 1}},
 	})
-	a.settle()
+	a.runUntilIdle()
 	if told := a.Report()[0]; told.Sealed == nil {
 		t.Fatalf("it is not sealed: %v", told)
 	}

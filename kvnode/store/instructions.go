@@ -1,0 +1,110 @@
+package store
+
+import (
+	"fmt"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard"
+)
+
+// AcceptsTerm reports whether term is the highest placement driver term of this boot, and
+// remembers it. A deposed driver could otherwise discard newer replicas (R40).
+func (s *Store) AcceptsTerm(term uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if term < s.driverTerm {
+		return false
+	}
+	s.driverTerm = term
+	return true
+}
+
+// Order executes an instruction of the placement driver. Completed and outdated instructions
+// have no effect. Nor have those for a busy replica (S2), which the driver repeats.
+func (s *Store) Order(o *pdpb.Order) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := ident.ShardID(o.GetShard().GetId())
+	l := s.lifecycleOf(id)
+	if s.stopping || l.busy() {
+		return
+	}
+	switch step := o.Step.(type) {
+	case *pdpb.Order_Reserve:
+		s.reserve(l, o.Shard)
+	case *pdpb.Order_Form:
+		s.form(l, o.Shard)
+	case *pdpb.Order_Create:
+		s.create(l, o.Shard)
+	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit:
+		s.workerOf(id).inbox.post(instruction{o})
+	case *pdpb.Order_Discard:
+		s.discard(l, o, ident.PeerID(step.Discard.Peer))
+	case *pdpb.Order_Seal:
+		s.seal(l, o.Shard, step.Seal.GetGeneration(), step.Seal.GetAttempt())
+	case *pdpb.Order_Unseal:
+		s.unseal(l, step.Unseal.GetAttempt())
+	default:
+		s.log.Warn("unknown instruction from the placement driver; upgrade this store", "shard", id)
+	}
+}
+
+// instruction is a pdpb.Order for a running replica, which validates it.
+type instruction struct{ order *pdpb.Order }
+
+func (e instruction) handle(w *worker) {
+	h := w.replicas[ident.ShardID(e.order.Shard.Id)]
+	if h == nil || !h.permitted || h.replica.Identity().Generation != e.order.Shard.Generation {
+		return
+	}
+	if err := w.execute(h, e.order); err != nil {
+		w.store.log.Debug("instruction ignored", "shard", h.shard, "order", e.order, "cause", err)
+	}
+	w.touch(h)
+}
+
+func (w *worker) execute(h *replicaHandle, o *pdpb.Order) error {
+	switch step := o.Step.(type) {
+	case *pdpb.Order_Change:
+		c, err := change(step.Change)
+		if err != nil {
+			return err
+		}
+		return h.replica.Change(c)
+	case *pdpb.Order_RaiseFence:
+		h.replica.RaiseFence(fence(step.RaiseFence.GetFence()))
+	case *pdpb.Order_Admit:
+		h.replica.Join(ident.PeerID(step.Admit.Peer))
+	case *pdpb.Order_Transfer:
+		to := ident.PeerID(step.Transfer.To)
+		if !w.isLive(to.Store()) { // writes would wait for a transfer that cannot finish
+			return fmt.Errorf("store %v is unresponsive", to.Store())
+		}
+		return h.replica.Transfer(to, step.Transfer.ConfIndex)
+	}
+	return nil
+}
+
+func fence(f *metapb.Fence) shard.Fence { return shard.Fence{Term: f.GetTerm(), Number: f.GetNumber()} }
+
+func change(o *pdpb.Change) (shard.Change, error) {
+	c := shard.Change{Plan: shard.Plan{ConfIndex: o.ConfIndex, Fence: fence(o.Fence)}}
+	for _, single := range o.Changes {
+		kind := raftpb.ConfChangeAddNode
+		switch single.Kind {
+		case pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_VOTER:
+		case pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER:
+			kind = raftpb.ConfChangeAddLearnerNode
+		case pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE:
+			kind = raftpb.ConfChangeRemoveNode
+		default:
+			return c, fmt.Errorf("this version does not know the change %v", single.Kind)
+		}
+		c.Changes = append(c.Changes, raftpb.ConfChangeSingle{Type: kind, NodeID: single.Peer})
+	}
+	return c, nil
+}

@@ -1,0 +1,132 @@
+package store
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/sched"
+)
+
+// ioWaitDetector raises read concurrency while reads wait for the disk. An engine call holds a
+// Go processor, which allows one disk read per core, but disks need deep queues. So while
+// reads wait, GOMAXPROCS is raised and each reader takes a small batch. Without waits that
+// would cost a quarter more CPU (scripts/bench-runtime measures the gain).
+//
+// It is nil under a StepDriver.
+type ioWaitDetector struct {
+	boost bool // false: only measure
+	calls atomic.Uint32
+	waits atomic.Int64 // per mille of recent calls that waited
+	slow  atomic.Bool  // reads wait; changed under mu
+
+	mu      sync.Mutex
+	changed time.Time // last change of slow, under mu
+}
+
+const (
+	// diskReads is the target number of concurrent disk reads.
+	diskReads = 16
+	// sampleEvery is the number of calls per sample, which costs about 20 us.
+	sampleEvery = 128
+	// slow is set above manyWaits per mille and cleared below fewWaits.
+	manyWaits, fewWaits = 200, 20
+	// longWait is the shortest wait that counts; a fast disk needs less.
+	longWait = 200 * time.Microsecond
+	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
+	minSwitchInterval = time.Second
+)
+
+func newIOWaitDetector(r prometheus.Registerer, boost bool) *ioWaitDetector {
+	d := &ioWaitDetector{boost: boost}
+	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "miruvor", Subsystem: "store", Name: "reads_waiting_ratio",
+		Help: "Share of recent engine reads that waited for the disk. Above 0.2, read concurrency is raised.",
+	}, func() float64 { return float64(d.waits.Load()) / 1000 })
+	return d
+}
+
+// close gives the processors back. It must come after the last read.
+func (d *ioWaitDetector) close() {
+	if d != nil {
+		d.setSlow(false, 0)
+	}
+}
+
+// batchSize is how many of n reads one reader takes.
+func (d *ioWaitDetector) batchSize(n int) int {
+	if d == nil || !d.slow.Load() {
+		return maxReadBatch
+	}
+	return min(maxReadBatch, (n+diskReads-1)/diskReads)
+}
+
+// measure runs an engine call and samples whether it waited.
+func (d *ioWaitDetector) measure(call func()) {
+	if d == nil || d.calls.Add(1)%sampleEvery != 0 {
+		call()
+		return
+	}
+	runtime.LockOSThread() // the times are per thread
+	began, before := time.Now(), timesOfThread()
+	call()
+	took, after := time.Since(began), timesOfThread()
+	runtime.UnlockOSThread()
+	waits, waited := after.slices-before.slices, took-(after.busy-before.busy)
+	d.observe(waits > 0 && waited/time.Duration(waits) >= longWait)
+}
+
+// observe averages about sixteen samples. Concurrent calls may lose one, harmlessly.
+func (d *ioWaitDetector) observe(waited bool) {
+	mean := d.waits.Load() * 15 / 16
+	if waited {
+		mean += 1000 / 16
+	}
+	d.waits.Store(mean)
+	if slow := d.slow.Load(); slow && mean < fewWaits || !slow && mean > manyWaits {
+		d.setSlow(!slow, minSwitchInterval)
+	}
+}
+
+// setSlow switches the mode, unless the last switch was less than minAge ago.
+func (d *ioWaitDetector) setSlow(slow bool, minAge time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.boost || d.slow.Load() == slow || time.Since(d.changed) < minAge {
+		return
+	}
+	d.slow.Store(slow)
+	d.changed = time.Now()
+	more := diskReads
+	if !slow {
+		more = -diskReads
+	}
+	sched.AddProcs(more)
+}
+
+// threadTimes counts a thread's time slices and its time running or runnable. The rest is disk
+// wait, because engines hold no lock for long while they read.
+type threadTimes struct {
+	busy   time.Duration
+	slices int64
+}
+
+// timesOfThread are zero where the kernel does not count them.
+func timesOfThread() (t threadTimes) {
+	text, err := os.ReadFile("/proc/thread-self/schedstat")
+	if err != nil {
+		return t
+	}
+	var ran, queued time.Duration
+	if _, err := fmt.Sscan(string(text), &ran, &queued, &t.slices); err != nil {
+		return threadTimes{}
+	}
+	t.busy = ran + queued
+	return t
+}

@@ -1,0 +1,194 @@
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/snapshot"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// A sealed replica starts the next generation exactly at the base of its formation (R20). Two
+// replicas that started below the base could elect each other and lose the entries in between.
+// A replica whose state differs from the base, older or newer, requests a snapshot from the
+// members of the new generation.
+
+// snapshotRequest is a sealed replica's wait for the snapshot that starts its next generation.
+// Store.mu guards it.
+type snapshotRequest struct {
+	sealed   *sealedReplica
+	promised *metapb.Shard
+	ticks    int // since the first request; selects when and which member to ask
+}
+
+// requestEveryTicks is the interval between two requests for a snapshot.
+const requestEveryTicks = 4
+
+// adopt starts a generation from a sealed replica's state, or requests a snapshot.
+func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
+	f, d := promised.Formation, l.sealed
+	if d.state.Applied != basePosition(f) || d.row.Space == 0 && f.BaseIndex > 0 {
+		if l.request == nil || l.request.promised.Generation < promised.Generation {
+			s.setRequest(l, &snapshotRequest{sealed: d, promised: proto.CloneOf(promised)})
+		}
+		return
+	}
+	state, conf := d.state.InGeneration(f.Generation, f.AtMs), configuration(f)
+	// The fence and the removed IDs carry over, so old instructions stay void.
+	conf.Fence, conf.Departed = d.conf.Fence, d.conf.Departed
+	if f.BaseIndex == 0 { // no replica had started any generation
+		state = emptyState(promised)
+		conf.Index = state.Applied.Index
+	}
+	begin := s.creationFromSealed(d, promised, conf)
+	begin.state, begin.space, begin.writeState = state, engine.Space(d.row.Space), true
+	s.beginForming(begin)
+}
+
+// basePosition is the position from which all members of a formation start.
+func basePosition(f *metapb.Formation) raftlog.Position {
+	return raftlog.Position{Index: f.GetBaseIndex(), Term: f.GetBaseTerm()}
+}
+
+// creationFromSealed prepares the restart of a sealed replica in a new generation.
+func (s *Store) creationFromSealed(d *sealedReplica, promised *metapb.Shard, conf shard.Configuration) *creation {
+	row := &localpb.Replica{
+		Shard: proto.CloneOf(promised), Peer: d.row.Peer, State: localpb.ReplicaState_REPLICA_STATE_RUNNING,
+	}
+	f := &creation{row: row.Shard, catalogue: row, conf: conf}
+	if !conf.Votes(ident.PeerID(d.row.Peer)) {
+		f.rejoinReason = fmt.Sprintf("it missed the recovery that began generation %d", promised.Generation)
+	}
+	return f
+}
+
+// requestSnapshots sends the snapshot requests of this worker that are due.
+func (w *worker) requestSnapshots() {
+	w.store.mu.Lock()
+	defer w.store.mu.Unlock()
+	if w.store.requestCount == 0 {
+		return
+	}
+	var wants []*snapshotRequest
+	for id, l := range w.store.replicas {
+		if l.request != nil && w.store.workerOf(id) == w {
+			wants = append(wants, l.request)
+		}
+	}
+	slices.SortFunc(wants, func(a, b *snapshotRequest) int { return cmp.Compare(a.sealed.shard(), b.sealed.shard()) })
+	for _, each := range wants {
+		if to := each.nextSource(w.store.config.Store); to != 0 {
+			own := ident.PeerID(each.sealed.row.Peer)
+			o := w.outgoing(to.Store())
+			o.envelopes = append(o.envelopes, transport.Envelope{
+				Shard: each.sealed.shard(), Generation: each.promised.Generation, From: own, To: to, Want: true,
+				Message: raftpb.Message{From: uint64(own), To: uint64(to)},
+			})
+		}
+	}
+}
+
+// nextSource returns the member to ask at this tick, or zero.
+func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
+	turn := x.ticks
+	x.ticks++
+	if turn%requestEveryTicks != 0 {
+		return 0
+	}
+	var others []ident.PeerID
+	for _, m := range x.promised.Formation.Members {
+		if p := ident.PeerID(m.Id); p.Store() != own {
+			others = append(others, p)
+		}
+	}
+	from := ident.StoreID(x.promised.Formation.Source)
+	source := slices.IndexFunc(others, func(p ident.PeerID) bool { return p.Store() == from })
+	if source < 0 && from != own && from != 0 {
+		// The source has the base but is no member. Only the store part of the ID matters.
+		source, others = len(others), append(others, ident.NewPeerID(from, 1, 1))
+	}
+	if len(others) == 0 {
+		return 0
+	}
+	// Every other request goes to the source, starting with the first.
+	if turn /= requestEveryTicks; turn%2 == 0 && source >= 0 {
+		return others[source]
+	}
+	return others[turn/2%len(others)]
+}
+
+// serveSnapshotRequest sends a snapshot to a replica that needs one to start the generation.
+// Any replica of the generation may serve it: none is below the base.
+func (w *worker) serveSnapshotRequest(h *replicaHandle, m *transport.Envelope) {
+	id := h.replica.Identity()
+	if m.Generation != id.Generation || m.From.Store() == id.Peer.Store() || h.replica.Switching() {
+		return
+	}
+	w.startSnapshot(h, snapshot.Header{
+		Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: m.From,
+		Message: h.replica.Offer(m.From), Wanted: true,
+	})
+}
+
+// checkRequested returns the request that a snapshot answers, or why it is refused.
+func (s *Store) checkRequested(l *lifecycle, h *snapshot.Header) (*snapshotRequest, error) {
+	x := l.request
+	if x == nil || x.promised.Generation != h.Generation || x.sealed.row.Peer != uint64(h.To) || l.busy() {
+		return nil, fmt.Errorf("store %v has not requested a snapshot of shard %v in generation %d", s.config.Store, h.Shard, h.Generation)
+	}
+	if at := h.Message.Snapshot.Metadata.Index; at < x.promised.Formation.BaseIndex {
+		return nil, fmt.Errorf("the snapshot ends at %d, and generation %d of shard %v begins at %d",
+			at, h.Generation, h.Shard, x.promised.Formation.BaseIndex)
+	}
+	return x, nil
+}
+
+// startGeneration starts the waiting replica from the staged snapshot and drops its old data.
+func (r *incomingSnapshot) startGeneration() error {
+	s, x := r.store, r.request
+	f, err := r.loadCreation()
+	if err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if l := s.lifecycleOf(r.header.Shard); l.request != x || l.busy() || s.stopping {
+			err = fmt.Errorf("store %v no longer needs a snapshot of shard %v", s.config.Store, r.header.Shard)
+		}
+	}
+	if err != nil {
+		s.workerOf(r.header.Shard).applier.jobs.post(job{task: dropSnapshot{r}})
+		return err
+	}
+	s.beginForming(f)
+	return nil
+}
+
+// loadCreation checks the staged snapshot and prepares a replica from it.
+func (r *incomingSnapshot) loadCreation() (*creation, error) {
+	view, err := r.store.config.Engine.View(r.space)
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	state, conf, err := shard.Load(view)
+	if err != nil {
+		return nil, err
+	}
+	m := &r.header.Message.Snapshot.Metadata
+	if state.Generation != r.header.Generation || state.Applied != (raftlog.Position{Index: m.Index, Term: m.Term}) {
+		return nil, fmt.Errorf("shard %v: the staged snapshot has generation %d and position %v, but its header has %d and %d",
+			r.header.Shard, state.Generation, state.Applied, r.header.Generation, m.Index)
+	}
+	f := r.store.creationFromSealed(r.request.sealed, r.request.promised, conf)
+	f.state, f.space, f.former, f.incoming = state, r.space, engine.Space(r.request.sealed.row.Space), r
+	return f, nil
+}

@@ -1,0 +1,283 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// A replica is created in steps, and a crash may follow any of them:
+//
+//	Reserve  the recorder writes an unused replica ID to the catalogue
+//	Form     the worker publishes an empty log for that ID
+//	         the applier creates the space and marks the row running, in one synced batch
+//	         the worker starts the replica
+//
+// A row becomes running only after its log is in the segments, so a crash never leaves a new
+// replica without a log. The placement driver repeats an instruction until a report shows it
+// done.
+
+// reserve allocates a replica ID for the shard.
+func (s *Store) reserve(l *lifecycle, promised *metapb.Shard) {
+	if l.phase != phaseAbsent {
+		return
+	}
+	s.recordReserved(l, &localpb.Replica{
+		Shard: proto.CloneOf(promised),
+		Peer:  uint64(s.newReplicaID()),
+		State: localpb.ReplicaState_REPLICA_STATE_RESERVED,
+	})
+}
+
+// recordReserved writes the catalogue row of a replica that has only an ID.
+func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
+	s.become(l, phaseReserving)
+	s.recorder.records.post(record{
+		sync: true, worker: s.workerOf(l.shard), done: phaseReached{l.shard, phaseReserved, reported{reserved: row}},
+		write: func(_ *recorder, b engine.Batch) { putReplica(b, row) },
+	})
+}
+
+// form starts a generation: the first from an empty reserved replica, a later one from a
+// sealed replica at the formation's base (R20). A replica that missed the end of its
+// generation is sealed first.
+func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
+	switch h, d, row := l.running, l.sealed, l.reserved; {
+	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
+		s.adopt(l, promised)
+	case row != nil && promised.Generation == 1:
+		s.formFirst(l.shard, row, promised)
+	case row != nil && promised.Generation > 1, h != nil && h.row.Generation < promised.Generation:
+		s.seal(l, promised, promised.Generation-1, promised.GetSeal().GetAttempt())
+	}
+}
+
+func (s *Store) formFirst(id ident.ShardID, row *localpb.Replica, promised *metapb.Shard) {
+	conf := configuration(promised.GetFormation())
+	if !conf.Votes(ident.PeerID(row.Peer)) {
+		s.log.Error("Form instruction ignored: this store's replica is not a member", "shard", id,
+			"members", conf.Voters, "replica", ident.PeerID(row.Peer))
+		return
+	}
+	catalogue := proto.CloneOf(row)
+	catalogue.Shard, catalogue.State = proto.CloneOf(promised), localpb.ReplicaState_REPLICA_STATE_RUNNING
+	state := emptyState(promised)
+	conf.Index = state.Applied.Index
+	s.beginForming(&creation{row: catalogue.Shard, catalogue: catalogue, conf: conf, writeState: true, state: state})
+}
+
+// emptyState is the state of a generation that starts without data (L14).
+func emptyState(promised *metapb.Shard) shard.State {
+	f := promised.GetFormation()
+	state := shard.NewState(promised.Generation, level.Of(f.GetLevel()), f.GetAtMs())
+	state.Applied = firstBase(promised.Generation)
+	return state
+}
+
+// firstBase is the position of a new shard: after a virtual entry for its formation. No entry
+// lists the first members, so an empty replica must get a snapshot. Starting at index 1
+// ensures that no log can serve it instead.
+func firstBase(generation uint32) raftlog.Position {
+	return raftlog.Position{Index: 1, Term: termFloor(generation)}
+}
+
+func (s *Store) beginForming(f *creation) {
+	id := f.identity().Shard
+	s.become(s.lifecycleOf(id), phaseForming)
+	s.workerOf(id).inbox.post(f)
+}
+
+// configuration is the membership that a formation begins with.
+func configuration(f *metapb.Formation) shard.Configuration {
+	c := shard.Configuration{Index: f.GetBaseIndex()}
+	for _, p := range f.GetMembers() {
+		c.Voters = append(c.Voters, p.Id)
+	}
+	return c
+}
+
+// creation is a replica being created. It passes from the worker to the applier and back.
+type creation struct {
+	row       *metapb.Shard
+	catalogue *localpb.Replica
+	conf      shard.Configuration
+	state     shard.State
+	// space holds the data; if zero, one is created. It replaces former. If writeState is set,
+	// state and conf are written into it.
+	space, former engine.Space
+	writeState    bool
+	incoming      *incomingSnapshot // the snapshot that supplied the space, if any
+	rejoinReason  string            // see replicaHandle
+	damage        *localpb.Damage
+	maxVote       uint64
+
+	log               *raftlog.Log // the worker's
+	view, machineView engine.View  // made by the applier
+}
+
+func (f *creation) identity() shard.Identity {
+	return shard.Identity{
+		Shard:      ident.ShardID(f.row.Id),
+		Generation: f.state.Generation,
+		Peer:       ident.PeerID(f.catalogue.Peer),
+	}
+}
+
+// handle publishes the replica's empty log and then requests its space.
+func (f *creation) handle(w *worker) {
+	id := f.identity()
+	f.log = raftlog.New(id.Shard, id.Generation, id.Peer, f.state.Applied, f.conf.ConfState, termFloor(id.Generation))
+	if err := w.logs.write([]raftlog.Frame{f.log.Image()}); err != nil {
+		w.store.log.Warn("no room in the log for a new replica; the placement driver will retry", "shard", id.Shard, "cause", err)
+		f.fail(w)
+		return
+	}
+	// The image replaces the log of a failed attempt with the same ID.
+	w.logs.tombstones = slices.DeleteFunc(w.logs.tombstones, func(g raftlog.Frame) bool { return g.Peer == id.Peer })
+	w.whenPersisted(imagePersisted{f})
+}
+
+// fail restores the previous phase. It triggers no report: the placement driver would repeat
+// the instruction at once, in a loop.
+func (f *creation) fail(w *worker) {
+	w.store.update(f.identity().Shard, func(l *lifecycle) { w.store.become(l, l.previous) })
+	if f.incoming != nil {
+		w.applier.jobs.post(job{task: dropSnapshot{f.incoming}})
+	}
+}
+
+// imagePersisted reports that the empty log is persisted and the space may be created.
+type imagePersisted struct{ *creation }
+
+func (e imagePersisted) handle(w *worker) { w.applier.jobs.post(job{task: e.creation}) }
+
+// execute makes the space of a new replica and enters it in the catalogue.
+func (f *creation) execute(a *applier) bool {
+	err := a.prepareSpace(f)
+	if errors.Is(err, engine.ErrSpaceLimit) {
+		a.store.log.Error("no room for another replica on this store", "shard", f.row.Id, "cause", err)
+		a.worker.inbox.post(&created{creation: f, failed: err})
+		return true
+	}
+	if err != nil {
+		a.store.fault("create a replica", err)
+		return false
+	}
+	a.worker.inbox.post(&created{creation: f})
+	return true
+}
+
+func (a *applier) prepareSpace(f *creation) error {
+	e, space := a.store.config.Engine, f.space
+	if space == 0 {
+		var err error
+		if space, err = e.CreateSpace(); err != nil {
+			return fmt.Errorf("create the space of shard %d: %w", f.row.Id, err)
+		}
+	}
+	if err := a.commitCreation(f, space); err != nil {
+		return err
+	}
+	var err error
+	if f.view, err = e.View(space); err != nil {
+		return err
+	}
+	if f.machineView, err = e.View(space); err != nil {
+		f.view.Release()
+		return err
+	}
+	if f.former != 0 {
+		return e.DropSpace(f.former)
+	}
+	return nil
+}
+
+// commitCreation writes the initial state and the catalogue row in one synced batch.
+func (a *applier) commitCreation(f *creation, space engine.Space) error {
+	b := a.store.config.Engine.NewBatch()
+	defer b.Release()
+	if f.writeState {
+		if err := shard.Found(b, space, f.state, f.conf); err != nil {
+			return err
+		}
+	}
+	if f.damage == nil {
+		dropDamage(b, f.identity().Shard)
+	}
+	f.catalogue.Space = uint32(space)
+	putReplica(b, f.catalogue)
+	return a.store.config.Engine.Commit(b, true)
+}
+
+// termFloor is the lowest term of a generation, so Raft too rejects earlier ones (R20).
+func termFloor(generation uint32) uint64 { return uint64(generation) << 32 }
+
+// created reports that the space exists and is in the catalogue, or why not.
+type created struct {
+	*creation
+	failed error
+}
+
+func (e *created) handle(w *worker) {
+	id := e.identity()
+	if e.failed != nil {
+		// Without a tombstone the log would pin its file, and all later files, forever.
+		w.logs.tombstones = append(w.logs.tombstones, tombstone(id))
+		e.fail(w)
+		return
+	}
+	h := &replicaHandle{shard: id.Shard, row: e.row, view: e.view, rejoinReason: e.rejoinReason, damage: e.damage, maxVote: e.maxVote}
+	h.appliedIndex.Store(e.state.Applied.Index)
+	h.machine = shard.NewMachine(id.Shard, id.Peer, e.machineView, e.state, e.conf)
+	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.store.config.Raft)
+	invariant.NoError(err, "start a new replica")
+	h.replica = replica
+	replica.Durable(e.state.Applied.Index) // commitCreation synced it
+	w.addReplica(h)
+	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)
+	if e.incoming != nil {
+		e.incoming.releaseSlot()
+		e.incoming.done(true)
+	}
+	// The first member campaigns at once, which saves a new group an election timeout.
+	if len(e.conf.Voters) > 0 && e.conf.Voters[0] == uint64(id.Peer) && w.checkPermit(h) {
+		h.replica.Campaign()
+		w.touch(h)
+	}
+}
+
+func (e *created) abandon() {
+	if e.failed == nil {
+		e.view.Release()
+		e.machineView.Release()
+	}
+}
+
+// addReplica makes the worker drive a replica.
+func (w *worker) addReplica(h *replicaHandle) {
+	h.level.raise(h.machine.State().Level)
+	w.store.NoteClusterLevel(h.level.load())
+	w.replicas[h.shard] = h
+	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *replicaHandle, id ident.ShardID) int {
+		return cmp.Compare(h.shard, id)
+	})
+	w.byShard = slices.Insert(w.byShard, at, h)
+	w.wake(h)
+	w.liveness.stale = true
+	if w.departing {
+		h.replica.Depart()
+	}
+	h.publishStatus()
+}

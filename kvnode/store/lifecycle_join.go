@@ -1,0 +1,90 @@
+package store
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// A replica that lost its log has a new ID (R6). It is in no configuration, so it neither
+// campaigns nor counts until the leader replaces the old ID with it, in one joint change (R7).
+// Join requests get no reply and are repeated (P-7).
+
+// requestJoin asks the other members' stores at every tick, until the replica has applied a
+// non-joint configuration in which it votes. Requests to one store share a frame.
+//
+// A new, empty replica asks too: the store's previous ID may be a member that lost its log
+// before it received any data.
+func (w *worker) requestJoin(h *replicaHandle) {
+	conf := h.replica.Configuration()
+	if h.rejoinReason == "" && h.damage == nil && conf.Index > 0 {
+		return
+	}
+	id := h.replica.Identity()
+	switch joined := h.replica.Joined(); {
+	case joined && h.rejoinReason != "":
+		w.store.log.Info("replica rejoined with its new ID", "shard", id.Shard, "replica", id.Peer)
+		h.rejoinReason = ""
+		fallthrough
+	case joined:
+		w.clearDamage(h) // also for a replica that was still empty when it lost its log
+		return
+	case h.rejoinReason == "" && conf.Index > 0:
+		return
+	}
+	for _, store := range h.joinTargets() {
+		// Only the store part of the ID matters: see handleJoin.
+		to := ident.NewPeerID(store, 1, 1)
+		o := w.outgoing(store)
+		o.envelopes = append(o.envelopes, transport.Envelope{
+			Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Join: true,
+			Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to)},
+		})
+	}
+}
+
+// joinTargets lists the stores that may host the leader.
+func (h *replicaHandle) joinTargets() []ident.StoreID {
+	own, conf := h.replica.Identity().Peer.Store(), h.replica.Configuration()
+	var stores []ident.StoreID
+	for _, member := range conf.Members() {
+		stores = append(stores, member.Store())
+	}
+	if conf.Index == 0 {
+		for _, id := range h.row.Stores {
+			stores = append(stores, ident.StoreID(id))
+		}
+	}
+	return slices.DeleteFunc(stores, func(id ident.StoreID) bool { return id == own })
+}
+
+// clearDamage deletes the damage record. The replica has applied the change that added it and
+// all earlier entries, so nothing is missing any more.
+func (w *worker) clearDamage(h *replicaHandle) {
+	if h.damage == nil {
+		return
+	}
+	h.damage = nil
+	w.store.recorder.records.post(record{
+		worker: w, done: damageCleared{},
+		write: func(_ *recorder, b engine.Batch) { dropDamage(b, h.shard) },
+	})
+}
+
+// damageCleared reports that the damage record is deleted.
+type damageCleared struct{}
+
+func (damageCleared) handle(*worker) {}
+
+// handleJoin passes a join request to the replica. The addressee is not checked: any leader of
+// the generation may add the sender.
+func (h *replicaHandle) handleJoin(m *transport.Envelope) {
+	if id := h.replica.Identity(); m.Generation == id.Generation && m.From.Store() != id.Peer.Store() {
+		h.replica.Stir()
+		h.replica.Join(m.From)
+	}
+}

@@ -1,0 +1,212 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// When a shard loses a majority of its replica IDs, its generation ends. Each replica
+// is stopped permanently before it reports its state (R19). Otherwise one of its
+// responses could let a leader acknowledge writes that no report includes.
+//
+//	sealRequest  the worker stops the replica and drops its unsent messages
+//	writeSeal    the applier finishes the queued runs and syncs the seal
+//	sealWritten  the store reports the sealed state
+//
+// A sealed replica has a new ID that never acted. It stays stopped, across restarts, until its
+// shard is recovered or the attempt is canceled.
+
+// sealedReplica is immutable: a change replaces it.
+type sealedReplica struct {
+	row    *localpb.Replica
+	state  shard.State // zero if it has no data
+	conf   shard.Configuration
+	damage *localpb.Damage
+}
+
+func (d *sealedReplica) shard() ident.ShardID { return ident.ShardID(d.row.Shard.Id) }
+
+// seal ends a generation, and those before it, on this store.
+func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, attempt uint64) {
+	seal := &localpb.Seal{Generation: generation, Attempt: attempt}
+	switch d, h := l.sealed, l.running; {
+	case h != nil:
+		if h.row.Generation > generation {
+			return // outdated
+		}
+		s.become(l, phaseSealing)
+		s.workerOf(l.shard).inbox.post(&sealRequest{hosted: h, row: &localpb.Replica{
+			Shard: proto.CloneOf(promised), Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_SEALED, Seal: seal,
+		}})
+	case d != nil:
+		if attempt <= d.row.Seal.GetAttempt() || generation < d.row.Seal.GetGeneration() {
+			return // done or outdated
+		}
+		next := *d
+		next.row = proto.CloneOf(d.row)
+		seal.MaxTerm = d.row.Seal.GetMaxTerm()
+		next.row.Seal = seal
+		s.recordSeal(l, &next)
+	default:
+		row := &localpb.Replica{Shard: proto.CloneOf(promised)}
+		if l.phase == phaseReserved {
+			row.Peer = l.reserved.Peer // it has never acted
+		} else {
+			row.Peer = uint64(s.newReplicaID())
+		}
+		row.State, row.Seal = localpb.ReplicaState_REPLICA_STATE_SEALED, seal
+		s.recordSeal(l, &sealedReplica{row: row})
+	}
+}
+
+// recordSeal writes the seal of a replica that does not act.
+func (s *Store) recordSeal(l *lifecycle, d *sealedReplica) {
+	s.become(l, phaseSealing)
+	s.recorder.records.post(record{
+		sync: true, worker: s.workerOf(d.shard()), done: sealWritten{sealed: d},
+		write: func(_ *recorder, b engine.Batch) { putReplica(b, d.row) },
+	})
+}
+
+// sealRequest asks the worker to stop a running replica for sealing.
+type sealRequest struct {
+	hosted *replicaHandle
+	row    *localpb.Replica
+	damage *localpb.Damage
+}
+
+// handle stops the replica permanently.
+func (e *sealRequest) handle(w *worker) {
+	h := e.hosted
+	if w.replicas[h.shard] != h { // it is being discarded
+		return
+	}
+	w.submitCommitted(h) // the more it has applied, the better
+	e.damage = h.damage
+	e.row.Seal.MaxTerm = max(h.maxVote, h.replica.Term())
+	w.retire(h, refused(kvpb.Reason_REASON_NO_SHARD, h.shard, "shard %v is being recovered", h.shard))
+	w.applier.jobs.post(job{task: (*writeSeal)(e)})
+}
+
+// retire removes a replica from the worker and drops its unsent messages.
+func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
+	delete(w.replicas, h.shard)
+	w.byShard = without(w.byShard, h)
+	w.store.update(h.shard, func(l *lifecycle) { l.running = nil })
+	w.out.Drop(h.replica)
+	w.out.Reads = slices.DeleteFunc(w.out.Reads, func(q *shard.Read) bool {
+		r := q.Owner.(*Request)
+		if r.hosted == h {
+			r.refuse(why)
+		}
+		return r.hosted == h
+	})
+	for _, j := range w.drainQueue(h) {
+		j.run.Abandon()
+		if t, ok := j.task.(installSnapshot); ok {
+			w.discardSnapshot(t.staged)
+		}
+	}
+	h.replica.Retire(why)
+	w.touch(h) // to release a staged snapshot
+}
+
+// writeSeal runs after the replica's queued runs. Its sync also makes their effects durable,
+// so the reported state stays true.
+type writeSeal sealRequest
+
+func (e *writeSeal) execute(a *applier) bool {
+	h := e.hosted
+	d := &sealedReplica{row: e.row, state: h.machine.State(), conf: h.machine.Configuration(), damage: e.damage}
+	d.row.Space = uint32(h.machine.Space())
+	h.release()
+	b := a.store.config.Engine.NewBatch()
+	defer b.Release()
+	putReplica(b, d.row)
+	if err := a.store.config.Engine.Commit(b, true); err != nil {
+		a.store.fault("seal a replica", err)
+		return false
+	}
+	a.worker.inbox.post(sealWritten{sealed: d, former: h.replica})
+	return true
+}
+
+func (e *writeSeal) abandon() { e.hosted.release() }
+
+// release closes the replica's views of the engine.
+func (h *replicaHandle) release() {
+	h.machine.Close()
+	h.view.Release()
+}
+
+// sealWritten reports that a seal is durable.
+type sealWritten struct {
+	sealed *sealedReplica
+	former *shard.Replica // nil if there was none
+}
+
+func (e sealWritten) handle(w *worker) {
+	id := e.sealed.shard()
+	phaseReached{id, phaseSealed, reported{sealed: e.sealed}}.handle(w)
+	if e.former != nil {
+		w.dropLog(e.former)
+	}
+	w.store.log.Info("sealed a replica", "shard", id, "generation", e.sealed.row.Seal.Generation, "attempt", e.sealed.row.Seal.Attempt,
+		"applied", e.sealed.state.Applied.Index)
+}
+
+// unseal restarts a sealed replica after its attempt was canceled. It rejoins as after a lost
+// log, or becomes reserved if it has no data.
+func (s *Store) unseal(l *lifecycle, attempt uint64) {
+	d := l.sealed
+	if d == nil || d.row.Seal.GetAttempt() > attempt {
+		return
+	}
+	row := proto.CloneOf(d.row)
+	if generation := row.Seal.Generation; generation > 1 && d.state.Generation < generation {
+		// It never started that generation. It still may, but earlier ones stay sealed.
+		row.Seal.Generation--
+		next := *d
+		next.row = row
+		s.recordSeal(l, &next)
+		return
+	}
+	row.Seal = nil
+	if row.Space == 0 {
+		row.State = localpb.ReplicaState_REPLICA_STATE_RESERVED
+		l.sealed = nil
+		s.recordReserved(l, row)
+		return
+	}
+	row.State = localpb.ReplicaState_REPLICA_STATE_RUNNING
+	row.Shard.Generation = d.state.Generation
+	s.beginForming(&creation{
+		row: row.Shard, catalogue: row, conf: d.conf, state: d.state, space: engine.Space(row.Space), damage: d.damage,
+		maxVote:      d.row.Seal.MaxTerm,
+		rejoinReason: fmt.Sprintf("it was sealed in attempt %d, which was canceled", d.row.Seal.Attempt),
+	})
+}
+
+// loadSealed reads the state of a replica that an earlier boot sealed.
+func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*sealedReplica, error) {
+	d := &sealedReplica{row: row, damage: damage}
+	if row.Space == 0 {
+		return d, nil
+	}
+	view, err := s.config.Engine.View(engine.Space(row.Space))
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	d.state, d.conf, err = shard.Load(view)
+	return d, err
+}

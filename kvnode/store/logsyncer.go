@@ -1,0 +1,97 @@
+package store
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/shard"
+)
+
+// A log in memory is persisted when its frames are written, a log on disk when they are synced
+// (R31). A worker never waits for the disk: its log syncer syncs, and then the worker handles
+// the events that depend on it. One sync covers all earlier turns.
+
+// logSyncer syncs a worker's log.
+type logSyncer struct {
+	store  *Store
+	worker *worker
+	jobs   mailbox[*logSync]
+	// syncing starts when the worker requests the sync.
+	syncing inFlightTimer
+}
+
+// logSync is a sync in progress and the events that wait for it. A worker has at most one.
+type logSync struct {
+	pending   *segment.Unkept
+	afterSync []event
+}
+
+func (k *logSyncer) run(ctx context.Context) {
+	for k.jobs.signal.wait(ctx) {
+		k.runOnce()
+	}
+}
+
+// runOnce is one turn of the loop.
+func (k *logSyncer) runOnce() {
+	for _, job := range k.jobs.drain(nil) {
+		if err := job.pending.Sync(); err != nil {
+			k.store.fault("sync the log", err)
+			return
+		}
+		k.store.syncs.observe(k.syncing.end())
+		k.worker.inbox.post(job)
+	}
+}
+
+// handle marks the log persisted up to where it was when the sync began.
+func (e *logSync) handle(w *worker) {
+	w.logs.writer.Kept(e.pending)
+	w.logs.syncing = false
+	for _, each := range e.afterSync {
+		each.handle(w)
+	}
+}
+
+// whenPersisted handles e once all frames written so far are persisted.
+func (w *worker) whenPersisted(e event) {
+	if !w.logs.disk {
+		e.handle(w)
+		return
+	}
+	w.logs.afterSync = append(w.logs.afterSync, e)
+}
+
+// startLogSync starts a sync if an event waits for one and none is in progress.
+func (w *worker) startLogSync() {
+	if len(w.logs.afterSync) == 0 || w.logs.syncing {
+		return
+	}
+	w.logSyncer.syncing.begin()
+	w.logSyncer.jobs.post(&logSync{w.logs.writer.Unkept(), w.logs.afterSync})
+	w.logs.afterSync, w.logs.syncing = nil, true
+}
+
+// replies are the Raft responses that require a persisted log.
+type replies []shard.Reply
+
+func (e replies) handle(w *worker) {
+	for _, reply := range e {
+		// A sealed replica acknowledges nothing more (R19).
+		if h := w.replicas[reply.Replica.Identity().Shard]; h != nil && h.replica == reply.Replica {
+			reply.Replica.Kept(reply, &w.out)
+			w.touch(h)
+		}
+	}
+}
+
+// releaseReplies returns this pass's replies to their replicas once the log is persisted.
+func (w *worker) releaseReplies() {
+	switch {
+	case len(w.out.Replies) == 0:
+	case w.logs.disk:
+		w.whenPersisted(append(replies(nil), w.out.Replies...))
+	default:
+		replies(w.out.Replies).handle(w)
+	}
+}

@@ -1,0 +1,279 @@
+package store
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard"
+)
+
+// A quiesced group sends no Raft heartbeats (R32). Instead each pair of stores exchanges one
+// heartbeat for all its groups. A replica wakes on a request or a message, when it leads and
+// records expire, when its leader's store times out or restarts, and when a store returns that
+// was down when the group quiesced. It then gets ticks again.
+
+// Units are ticks.
+const (
+	// quiesceAfter is how long a leader is idle before its group quiesces.
+	quiesceAfter   = 20
+	heartbeatEvery = 2
+)
+
+// quiescence holds whether a replica is quiesced and what wakes it.
+type quiescence struct {
+	quiesced bool
+	// ticking is set while the replica is in liveness.ticking.
+	ticking bool
+	leader  ident.StoreID   // it wakes if this store times out
+	dead    []ident.StoreID // it wakes if one of these returns
+	due     uint64          // the tick that wakes it, because records expire
+}
+
+// peerStore is a store that this one shares groups with.
+type peerStore struct {
+	store  ident.StoreID
+	life   transport.Life
+	silent int // ticks since its last heartbeat
+	clock  clockSamples
+}
+
+// liveness is a worker's view of the other stores and of its awake replicas.
+type liveness struct {
+	// ticking lists the awake replicas, and some that have just quiesced.
+	ticking []*replicaHandle
+	// due is at most the first tick at which an expiry wakes a replica.
+	due   uint64
+	peers []*peerStore // in the order of their first heartbeats
+	// stale is set when worker.peerStores may be incomplete.
+	stale bool
+}
+
+func (v *liveness) of(store ident.StoreID) *peerStore {
+	for _, n := range v.peers {
+		if n.store == store {
+			return n
+		}
+	}
+	return nil
+}
+
+// wake resumes a replica's ticks.
+func (w *worker) wake(h *replicaHandle) {
+	if h.quiescence.quiesced {
+		h.quiescence.quiesced = false
+		w.store.quiescedCount.Add(-1)
+	}
+	if !h.quiescence.ticking {
+		h.quiescence.ticking = true
+		w.liveness.ticking = append(w.liveness.ticking, h)
+	}
+}
+
+// quiesce stops a replica's ticks.
+func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.StoreID) {
+	if !h.quiescence.quiesced {
+		w.store.quiescedCount.Add(1)
+	}
+	h.quiescence.quiesced, h.quiescence.leader, h.quiescence.dead = true, leader, dead
+	h.unapplied = nil // it is empty; free its memory
+	h.quiescence.due = w.expiryTick(h)
+	w.liveness.due = min(w.liveness.due, h.quiescence.due)
+	h.publishStatus()
+}
+
+// wakeIf wakes the quiesced replicas that match.
+func (w *worker) wakeIf(reason func(*quiescence) bool) {
+	for _, h := range w.byShard {
+		if h.quiescence.quiesced && reason(&h.quiescence) {
+			h.replica.Stir()
+			w.wake(h)
+		}
+	}
+}
+
+// expiryTick estimates when a quiesced leader has records to reap. Late ticks delay it.
+func (w *worker) expiryTick(h *replicaHandle) uint64 {
+	due := h.nextDue.Load()
+	if due == shard.NoneDue || !h.replica.Leads() {
+		return shard.NoneDue
+	}
+	now := h.replica.Now()
+	return w.ticks + 1 + (due-min(due, now))/uint64(max(1, w.store.config.TickEvery.Milliseconds()))
+}
+
+// wakeForExpiry wakes the leaders that have something to reap.
+func (w *worker) wakeForExpiry() {
+	w.liveness.due = shard.NoneDue
+	w.wakeIf(func(s *quiescence) bool {
+		if s.due > w.ticks {
+			w.liveness.due = min(w.liveness.due, s.due)
+		}
+		return s.due <= w.ticks
+	})
+}
+
+// tickReplicas passes a tick to the replicas that are awake.
+func (w *worker) tickReplicas() {
+	v := &w.liveness
+	w.checkLiveness()
+	ticking := v.ticking
+	v.ticking = nil // replicas woken during the loop are appended
+	awake := ticking[:0]
+	for _, h := range ticking {
+		if w.replicas[h.shard] == h && !h.quiescence.quiesced && w.tickOne(h) {
+			awake = append(awake, h)
+		} else {
+			h.quiescence.ticking = false
+		}
+	}
+	clear(ticking[len(awake):])
+	v.ticking = append(awake, v.ticking...)
+	w.flushMessages()
+}
+
+// tickOne reports whether the replica is still awake.
+func (w *worker) tickOne(h *replicaHandle) bool {
+	if !h.permitted && !w.checkPermit(h) {
+		return true
+	}
+	if !w.logs.stuck {
+		if !h.touched && w.quiesceLeader(h) {
+			return false
+		}
+		w.avoidLeadingIfSkewed(h)
+		h.replica.Tick()
+		w.requestJoin(h)
+		w.reap(h)
+		w.touch(h)
+	}
+	h.publishStatus()
+	return true
+}
+
+// quiesceLeader quiesces a group that this store leads, if it is idle.
+func (w *worker) quiesceLeader(h *replicaHandle) bool {
+	after := w.store.config.QuiesceAfter
+	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || w.store.skewed() {
+		return false
+	}
+	rest, tell, ok := h.replica.FallAsleep(after, w.isLive)
+	if !ok {
+		return false
+	}
+	id := h.replica.Identity()
+	for _, to := range tell {
+		o := w.outgoing(to.Store())
+		o.envelopes = append(o.envelopes, transport.Envelope{
+			Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Sleep: true, Dead: rest.Dead,
+			Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to), Term: rest.Term, Index: rest.Index, Commit: rest.Index},
+		})
+	}
+	w.quiesce(h, w.store.config.Store, rest.Dead)
+	return true
+}
+
+// quiesceFollower quiesces a follower if it matches its leader, whose store must be live.
+func (w *worker) quiesceFollower(h *replicaHandle, m *transport.Envelope) {
+	rest := shard.Rest{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
+	switch {
+	case w.store.config.QuiesceAfter < 0, h.rejoinReason != "", len(h.unapplied) > 0, h.touched, m.Message.Commit != m.Message.Index,
+		!w.isLive(m.From.Store()):
+		return
+	}
+	if h.replica.MayRest(m.Generation, m.From, m.To, &rest) {
+		w.quiesce(h, m.From.Store(), rest.Dead)
+	}
+}
+
+// isLive reports whether a store sent a heartbeat within an election timeout.
+func (w *worker) isLive(store ident.StoreID) bool {
+	n := w.liveness.of(store)
+	return n != nil && n.silent < w.store.config.Raft.ElectionTicks
+}
+
+// handleHeartbeat records a store's liveness, boot and clock.
+func (w *worker) handleHeartbeat(m *transport.Envelope) {
+	store, life := m.From.Store(), transport.Life{Boot: m.From.Boot(), Nonce: m.Nonce}
+	n := w.liveness.of(store)
+	if n == nil {
+		n = &peerStore{store: store, life: life, silent: w.store.config.Raft.ElectionTicks}
+		w.liveness.peers = append(w.liveness.peers, n)
+	}
+	if life.Boot < n.life.Boot {
+		return // delayed, from an earlier boot
+	}
+	if life != n.life {
+		w.wakeIf(func(s *quiescence) bool { return s.leader == store })
+	}
+	if !w.isLive(store) {
+		w.wakeIf(func(s *quiescence) bool { return slices.Contains(s.dead, store) })
+	}
+	n.life, n.silent = life, 0
+	if m.Clock != 0 { // older versions send none
+		n.clock.add(int64(m.Clock)-int64(w.store.config.Raft.Elapsed()), w.ticks)
+	}
+}
+
+// checkLiveness wakes replicas on timeouts and expiry, and sends heartbeats.
+func (w *worker) checkLiveness() {
+	for _, n := range w.liveness.peers {
+		if n.silent++; n.silent == w.store.config.Raft.ElectionTicks {
+			w.wakeIf(func(s *quiescence) bool { return s.leader == n.store })
+		}
+	}
+	if w.ticks >= w.liveness.due {
+		w.wakeForExpiry()
+	}
+	if w.liveness.stale || w.ticks%checkTicks == 0 {
+		w.liveness.stale = false
+		w.publishPeerStores()
+	}
+	if w.index == 0 && w.ticks%heartbeatEvery == 0 {
+		w.updateClockStatus()
+		w.store.sendHeartbeats()
+	}
+	if w.store.skewed() {
+		w.wakeIf(func(s *quiescence) bool { return s.leader == w.store.config.Store })
+	}
+}
+
+// publishPeerStores publishes which stores this worker's replicas share groups with.
+func (w *worker) publishPeerStores() {
+	var met []ident.StoreID
+	for _, h := range w.byShard {
+		conf := h.replica.Configuration()
+		for _, ids := range [][]uint64{conf.Voters, conf.VotersOutgoing, conf.Learners} {
+			for _, id := range ids {
+				if store := ident.PeerID(id).Store(); store != w.store.config.Store && !slices.Contains(met, store) {
+					met = append(met, store)
+				}
+			}
+		}
+	}
+	w.peerStores.Store(&met)
+}
+
+// sendHeartbeats sends none while the log is stuck, so that the groups elect other leaders.
+func (s *Store) sendHeartbeats() {
+	if s.logStuck() {
+		return
+	}
+	var met []ident.StoreID
+	for _, w := range s.workers {
+		if m := w.peerStores.Load(); m != nil {
+			met = append(met, *m...)
+		}
+	}
+	slices.Sort(met)
+	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // only store and boot matter
+	for _, store := range slices.Compact(met) {
+		to := ident.NewPeerID(store, 1, 1)
+		s.config.Network.Send(store, []transport.Envelope{{
+			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(),
+			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
+		}})
+	}
+}

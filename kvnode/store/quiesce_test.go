@@ -1,0 +1,48 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// quiescedCount counts the quiesced replicas of all stores.
+func (c *cluster) quiescedCount() (n int) {
+	for _, s := range c.stores {
+		n += int(s.quiescedCount.Load())
+	}
+	return n
+}
+
+// leaderOf is the store that leads a shard in its own view, 0 if none does.
+func (c *cluster) leaderOf(shard uint64) ident.StoreID {
+	for id, s := range c.stores {
+		if s.leads(shard) {
+			return id
+		}
+	}
+	return 0
+}
+
+func TestIdleGroupQuiescesAndWakesOnRequest(t *testing.T) {
+	c := newCluster(t, 4)
+	c.write(8)
+	c.eventually("all replicas sleep", func() bool { return c.quiescedCount() == 12 })
+	c.eventually("a write is seen to wake its group, before that sleeps again", func() bool {
+		c.ask(1, putCall("k", "v"))
+		return c.quiescedCount() < 12
+	})
+	c.expect(8)
+	c.eventually("all replicas sleep again", func() bool { return c.quiescedCount() == 12 })
+}
+
+// No request arrives: the followers miss the heartbeats of their leader's store.
+func TestQuiescedGroupReplacesADeadLeader(t *testing.T) {
+	c := newCluster(t, 1)
+	c.write(1)
+	c.eventually("all replicas sleep", func() bool { return c.quiescedCount() == 3 })
+	former := c.leaderOf(1)
+	c.stop(former)
+	c.eventually("another leader", func() bool { l := c.leaderOf(1); return l != 0 && l != former })
+	c.eventually("the two that are left sleep without the third", func() bool { return c.quiescedCount() == 2 })
+}

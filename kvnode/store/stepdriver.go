@@ -1,0 +1,78 @@
+package store
+
+import "github.com/miruvor/miruvor/internal/ident"
+
+// StepDriver runs the loops of a store that was not started, one turn at a time, for the
+// simulator and tests. A step reports whether its loop had work.
+type StepDriver struct{ s *Store }
+
+// StepDriver returns the store's step driver.
+func (s *Store) StepDriver() StepDriver { return StepDriver{s} }
+
+// Workers is the number of workers; applier i belongs to worker i.
+func (h StepDriver) Workers() int { return len(h.s.workers) }
+
+// Tick passes one tick to all workers.
+func (h StepDriver) Tick() { h.s.tick() }
+
+// Work steps worker i.
+func (h StepDriver) Work(i int) bool {
+	return runIfSignaled(h.s.workers[i].inbox.signal, h.s.workers[i].runOnce)
+}
+
+// Apply steps applier i.
+func (h StepDriver) Apply(i int) bool {
+	return runIfSignaled(h.s.appliers[i].jobs.signal, h.s.appliers[i].runOnce)
+}
+
+// Record steps the recorder.
+func (h StepDriver) Record() bool {
+	return runIfSignaled(h.s.recorder.records.signal, h.s.recorder.runOnce)
+}
+
+// Read steps a reader.
+func (h StepDriver) Read() bool {
+	return runIfSignaled(h.s.readers.jobs.signal, func() { h.s.readers.serve(h.s.readers.nextBatch(nil)) })
+}
+
+// Quiesced reports whether the store's replica of a shard is quiesced.
+func (h StepDriver) Quiesced(id ident.ShardID) bool {
+	r := h.s.workerOf(id).replicas[id]
+	return r != nil && r.quiescence.quiesced
+}
+
+// Sync makes the applied state durable.
+func (h StepDriver) Sync() { h.s.syncState() }
+
+// SyncIfRequested steps the state syncer.
+func (h StepDriver) SyncIfRequested() bool { return runIfSignaled(h.s.syncNow, h.s.syncState) }
+
+// SyncLog steps log syncer i.
+func (h StepDriver) SyncLog(i int) bool {
+	k := h.s.workers[i].logSyncer
+	return runIfSignaled(k.jobs.signal, k.runOnce)
+}
+
+// Depart starts to transfer leaderships.
+func (h StepDriver) Depart() { h.s.depart() }
+
+// Departing reports whether a leadership remains to be transferred.
+func (h StepDriver) Departing() bool { return h.s.departing() }
+
+// Crash closes the store's files, as kill -9 would. No request is answered, and the store must
+// not be used again.
+func (h StepDriver) Crash() {
+	for _, w := range h.s.workers {
+		w.logs.close()
+	}
+}
+
+func runIfSignaled(b signal, body func()) bool {
+	select {
+	case <-b:
+		body()
+		return true
+	default:
+		return false
+	}
+}
