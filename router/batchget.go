@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // maxAnswerBytes leaves room in a message of 16 MiB for one more record.
@@ -14,9 +15,9 @@ const maxAnswerBytes = 11 << 20
 
 // BatchGet asks for all keys at once; those of one store share messages.
 func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
-	if len(r.Keys) > maxBatchKeys {
+	if len(r.Keys) > command.MaxBatch {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-			"the batch has %d keys, at most %d are allowed", len(r.Keys), maxBatchKeys)
+			"the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
 	}
 	for _, key := range r.Keys {
 		if d := checkKey(key); d != nil {

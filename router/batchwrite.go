@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // startBatch sends each shard its part of a batch, as one command. An atomic one
@@ -47,7 +48,7 @@ func split(table *routes.Table, r *kvpb.BatchWriteRequest) []*part {
 	var parts []*part
 	byShard := map[*routes.Route]*part{}
 	for i, w := range r.Writes {
-		route := table.Find(keyOfWrite(w))
+		route := table.Find(write.Of(w).Key)
 		p := byShard[route]
 		if p == nil {
 			p = &part{route: route}
@@ -98,32 +99,12 @@ func (w *batchWrite) take(p *part, r *kvpb.Response) {
 // large. The lock is held.
 func (w *batchWrite) fit(a *kvpb.WriteAnswer) *kvpb.WriteAnswer {
 	size := a.SizeVT()
-	if was := formerOf(a); was != nil && w.bytes+size > maxAnswerBytes {
+	if was := write.ResultOf(a).Previous; was != nil && w.bytes+size > maxAnswerBytes {
 		size -= len(was.Value)
 		omitOf(was)
 	}
 	w.bytes += size
 	return a
-}
-
-func formerOf(a *kvpb.WriteAnswer) *kvpb.Record {
-	switch is := a.Is.(type) {
-	case *kvpb.WriteAnswer_Put:
-		return is.Put.GetPrevious()
-	case *kvpb.WriteAnswer_Delete:
-		return is.Delete.GetPrevious()
-	case *kvpb.WriteAnswer_Increment:
-		return is.Increment.GetPrevious()
-	case *kvpb.WriteAnswer_IncrementFloat:
-		return is.IncrementFloat.GetPrevious()
-	case *kvpb.WriteAnswer_Append:
-		return is.Append.GetPrevious()
-	case *kvpb.WriteAnswer_SetRange:
-		return is.SetRange.GetPrevious()
-	case *kvpb.WriteAnswer_Expire:
-		return is.Expire.GetPrevious()
-	}
-	return nil
 }
 
 func refusal(d *kvpb.ErrorDetail) *kvpb.Response {

@@ -17,12 +17,32 @@ import (
 // connections on the loopback, with stores that answer at once. All three share
 // the cores of this process.
 func BenchmarkGet(b *testing.B) {
+	value := make([]byte, 100)
+	benchmarkCall(b, func() *kvpb.Response {
+		return &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}}
+	}, func(kv *client.Client, key []byte) error {
+		_, _, err := kv.Get(context.Background(), key)
+		return err
+	})
+}
+
+// BenchmarkPut measures the same path for writes.
+func BenchmarkPut(b *testing.B) {
+	value := make([]byte, 100)
+	benchmarkCall(b, func() *kvpb.Response {
+		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true, Version: 1}}}
+	}, func(kv *client.Client, key []byte) error {
+		_, err := kv.Put(context.Background(), key, value)
+		return err
+	})
+}
+
+func benchmarkCall(b *testing.B, answer func() *kvpb.Response, call func(kv *client.Client, key []byte) error) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			h := open(b, 16, router.Config{})
-			value := make([]byte, 100)
 			h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-				return &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}}, true
+				return answer(), true
 			})
 			kv, err := client.Open(context.Background(), h.router.Addr(), client.Options{})
 			if err != nil {
@@ -39,7 +59,7 @@ func BenchmarkGet(b *testing.B) {
 				wg.Go(func() {
 					key := fmt.Appendf(nil, "key%d", i)
 					for left.Add(-1) >= 0 {
-						if _, _, err := kv.Get(context.Background(), key); err != nil {
+						if err := call(kv, key); err != nil {
 							b.Error(err)
 							return
 						}

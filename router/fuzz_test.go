@@ -5,6 +5,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // FuzzCheck lets requests in that came over the wire: each is refused, in words
@@ -37,12 +39,12 @@ func FuzzCheck(f *testing.F) {
 			return
 		}
 		for _, w := range r.GetBatchWrite().GetWrites() {
-			if key := keyOfWrite(w); len(key) == 0 || len(key) > maxKeyBytes {
+			if key := write.Of(w).Key; len(key) == 0 || len(key) > command.MaxKey {
 				t.Fatalf("a write with a key of %d bytes", len(key))
 			}
 		}
 		if r.GetBatchWrite() == nil {
-			if key := keyOf(r); len(key) == 0 || len(key) > maxKeyBytes {
+			if key := keyOf(r); len(key) == 0 || len(key) > command.MaxKey {
 				t.Fatalf("a request with a key of %d bytes", len(key))
 			}
 		}

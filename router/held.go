@@ -3,6 +3,7 @@ package router
 import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // held bounds the large answers that gRPC clients have not taken yet. gRPC itself
@@ -37,18 +38,18 @@ func weightOf(r *kvpb.Response) int {
 	case *kvpb.Response_BatchWrite:
 		n := 0
 		for _, w := range a.BatchWrite.GetAnswers() {
-			n += len(formerOf(w).GetValue())
+			n += len(write.ResultOf(w).Previous.GetValue())
 		}
 		return budget.Cost(n)
 	}
-	return budget.Cost(len(previousOf(r).GetValue()))
+	return budget.Cost(len(write.ResultOf(r).Previous.GetValue()))
 }
 
 // omit leaves out the values of former records.
 func omit(r *kvpb.Response) {
-	omitOf(previousOf(r))
+	omitOf(write.ResultOf(r).Previous)
 	for _, w := range r.GetBatchWrite().GetAnswers() {
-		omitOf(formerOf(w))
+		omitOf(write.ResultOf(w).Previous)
 	}
 }
 
@@ -56,26 +57,4 @@ func omitOf(r *kvpb.Record) {
 	if r != nil {
 		r.Value, r.ValueOmitted = nil, true
 	}
-}
-
-// previousOf is the record that an answer to a write shows beside what it tells;
-// formerOf is the same of a write of a batch.
-func previousOf(r *kvpb.Response) *kvpb.Record {
-	switch a := r.Answer.(type) {
-	case *kvpb.Response_Put:
-		return a.Put.GetPrevious()
-	case *kvpb.Response_Delete:
-		return a.Delete.GetPrevious()
-	case *kvpb.Response_Increment:
-		return a.Increment.GetPrevious()
-	case *kvpb.Response_IncrementFloat:
-		return a.IncrementFloat.GetPrevious()
-	case *kvpb.Response_Append:
-		return a.Append.GetPrevious()
-	case *kvpb.Response_SetRange:
-		return a.SetRange.GetPrevious()
-	case *kvpb.Response_Expire:
-		return a.Expire.GetPrevious()
-	}
-	return nil
 }

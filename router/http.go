@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/rest"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // openHTTP opens the door for HTTP clients, if it has an address.
@@ -20,7 +21,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	}
 	d, err := rest.Listen(r.config.HTTPAddr, rest.Config{
 		KV: httpStore{s}, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
-		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: maxValueBytes, Metrics: registry, Log: r.config.Log,
+		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 	})
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // merge yields the records of all shards in key order. Each shard has a cursor
@@ -51,7 +52,7 @@ func newMerge(ctx context.Context, table *routes.Table, r *kvpb.ScanRequest, ask
 	}
 	shards := shardsOf(table, r.Prefix)
 	m.shards = len(shards)
-	page := min(maxValueBytes, max(minPageBytes, window/(2*len(shards))))
+	page := min(command.MaxValue, max(minPageBytes, window/(2*len(shards))))
 	for _, route := range shards {
 		c := &cursor{
 			merge: m,

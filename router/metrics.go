@@ -8,6 +8,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // metrics counts what flights do. The counters of every call are made ahead:
@@ -61,9 +63,7 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 		Name: "miruvor_router_request_seconds", Help: "Time from a request's arrival to its answer, retries included.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 	}, []string{"call"})
-	for _, call := range []string{
-		"get", "put", "delete", "increment", "increment_float", "append", "set_range", "expire", "batch_write", "delete_page", "scan_page",
-	} {
+	for _, call := range append(command.Names(), "get", "batch_write", "delete_page", "scan_page") {
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), seconds.WithLabelValues(call)}
 	}
 	r.MustRegister(m.requests, m.retries, m.batches, m.slow, c.admission.turnedAway, stages, seconds)
@@ -117,24 +117,12 @@ func nameOf(r *kvpb.Request) string {
 	switch r.Call.(type) {
 	case *kvpb.Request_Get:
 		return "get"
-	case *kvpb.Request_Put:
-		return "put"
-	case *kvpb.Request_Delete:
-		return "delete"
-	case *kvpb.Request_Increment:
-		return "increment"
-	case *kvpb.Request_IncrementFloat:
-		return "increment_float"
-	case *kvpb.Request_Append:
-		return "append"
-	case *kvpb.Request_SetRange:
-		return "set_range"
-	case *kvpb.Request_Expire:
-		return "expire"
 	case *kvpb.Request_BatchWrite:
 		return "batch_write"
 	case *kvpb.Request_DeletePage:
 		return "delete_page"
+	case *kvpb.Request_ScanPage:
+		return "scan_page"
 	}
-	return "scan_page"
+	return write.Of(r).Op.Name()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -32,7 +33,7 @@ func token(checksum uint32, position []byte) []byte {
 // position opens a token.
 func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	switch {
-	case len(token) <= tokenHead || len(token) > tokenHead+4+maxKeyBytes+1:
+	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has %d bytes, which no token has: pass it on as it came", len(token))
 	case token[0] != tokenFormat:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: begin anew", token[0], tokenFormat)

@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // maxPreviousBytes bounds the values of former records in the answer to one
@@ -24,102 +25,36 @@ func answerOf(r *Request, c *command.Command, out *shard.Outcome) *kvpb.Response
 	if d := refusal(r, out.Refusal); d != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: d}}
 	}
-	was := previous(c.Key, out.Previous)
-	switch c.Kind {
-	case command.Put:
-		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: putAnswer(out, was)}}
-	case command.Delete:
-		return &kvpb.Response{Answer: &kvpb.Response_Delete{Delete: deleteAnswer(out, was)}}
-	case command.Increment:
-		return &kvpb.Response{Answer: &kvpb.Response_Increment{Increment: incrementAnswer(out, was)}}
-	case command.IncrementFloat:
-		return &kvpb.Response{Answer: &kvpb.Response_IncrementFloat{IncrementFloat: incrementFloatAnswer(out, was)}}
-	case command.Append:
-		return &kvpb.Response{Answer: &kvpb.Response_Append{Append: appendAnswer(out, was)}}
-	case command.SetRange:
-		return &kvpb.Response{Answer: &kvpb.Response_SetRange{SetRange: setRangeAnswer(out, was)}}
-	}
-	return &kvpb.Response{Answer: &kvpb.Response_Expire{Expire: expireAnswer(out, was)}}
+	result := resultOf(c, out)
+	return result.Response()
 }
 
 func batchAnswer(r *Request, c *command.Command, out *shard.Outcome) *kvpb.BatchWriteResponse {
 	b := &kvpb.BatchWriteResponse{Applied: out.Applied, Answers: make([]*kvpb.WriteAnswer, len(c.Writes))}
 	room := maxPreviousBytes
 	for i := range c.Writes {
-		one := &out.Writes[i]
-		was := previous(c.Writes[i].Key, one.Previous)
-		if room -= len(was.GetValue()); room < 0 && was != nil {
-			was.Value, was.ValueOmitted = nil, true
+		if d := refusal(r, out.Writes[i].Refusal); d != nil {
+			b.Answers[i] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}
+			continue
 		}
-		b.Answers[i] = writeAnswer(r, c.Writes[i].Kind, one, was)
+		result := resultOf(&c.Writes[i], &out.Writes[i])
+		if room -= len(result.Previous.GetValue()); room < 0 && result.Previous != nil {
+			result.Previous.Value, result.Previous.ValueOmitted = nil, true
+		}
+		b.Answers[i] = result.BatchItem()
 	}
 	return b
 }
 
-func writeAnswer(r *Request, kind command.Kind, out *shard.Outcome, was *kvpb.Record) *kvpb.WriteAnswer {
-	if d := refusal(r, out.Refusal); d != nil {
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}
+func resultOf(c *command.Command, out *shard.Outcome) write.Result {
+	result := write.Result{
+		Op: c.Kind, Applied: out.Applied, Existed: out.Existed, Version: out.Version, ExpiryMs: out.Expiry,
+		Number: out.Number, Text: string(out.Text),
 	}
-	switch kind {
-	case command.Put:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Put{Put: putAnswer(out, was)}}
-	case command.Delete:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Delete{Delete: deleteAnswer(out, was)}}
-	case command.Increment:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Increment{Increment: incrementAnswer(out, was)}}
-	case command.IncrementFloat:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_IncrementFloat{IncrementFloat: incrementFloatAnswer(out, was)}}
-	case command.Append:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Append{Append: appendAnswer(out, was)}}
-	case command.SetRange:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_SetRange{SetRange: setRangeAnswer(out, was)}}
+	if was := out.Previous; was != nil {
+		result.Previous = &kvpb.Record{Key: c.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry}
 	}
-	return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Expire{Expire: expireAnswer(out, was)}}
-}
-
-func putAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.PutResponse {
-	return &kvpb.PutResponse{Applied: out.Applied, Version: out.Version, ExpiryMs: out.Expiry, Previous: was}
-}
-
-func deleteAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.DeleteResponse {
-	return &kvpb.DeleteResponse{Applied: out.Applied, Existed: out.Existed, Previous: was}
-}
-
-func incrementAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.IncrementResponse {
-	return &kvpb.IncrementResponse{
-		Applied: out.Applied, Value: out.Number, Version: out.Version, ExpiryMs: out.Expiry, Previous: was,
-	}
-}
-
-func incrementFloatAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.IncrementFloatResponse {
-	return &kvpb.IncrementFloatResponse{
-		Applied: out.Applied, Value: string(out.Text), Version: out.Version, ExpiryMs: out.Expiry, Previous: was,
-	}
-}
-
-func appendAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.AppendResponse {
-	return &kvpb.AppendResponse{
-		Applied: out.Applied, Length: uint64(out.Number), Version: out.Version, ExpiryMs: out.Expiry, Previous: was,
-	}
-}
-
-func setRangeAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.SetRangeResponse {
-	return &kvpb.SetRangeResponse{
-		Applied: out.Applied, Length: uint64(out.Number), Version: out.Version, ExpiryMs: out.Expiry, Previous: was,
-	}
-}
-
-func expireAnswer(out *shard.Outcome, was *kvpb.Record) *kvpb.ExpireResponse {
-	return &kvpb.ExpireResponse{
-		Applied: out.Applied, Existed: out.Existed, Version: out.Version, ExpiryMs: out.Expiry, Previous: was,
-	}
-}
-
-func previous(key []byte, r *shard.Record) *kvpb.Record {
-	if r == nil {
-		return nil
-	}
-	return &kvpb.Record{Key: key, Value: r.Value, Version: r.Version, ExpiryMs: r.Expiry}
+	return result
 }
 
 // refusal says why a write could not be done.

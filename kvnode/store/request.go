@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Request is a call on its way through the store. It has one owner at a time:
@@ -72,7 +73,7 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		}
 		return nil
 	}
-	c, ok := commandOf(r.Call)
+	c, ok := write.CommandOf(r.Call)
 	if !ok {
 		return refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know the call; upgrade it to the router's version")
 	}
@@ -89,8 +90,8 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 }
 
 func (r *Request) checkKey(key []byte) *kvpb.ErrorDetail {
-	if len(key) == 0 || len(key) > command.MaxKey {
-		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the key has %d bytes; a key has 1 to %d bytes", len(key), command.MaxKey)
+	if err := command.CheckKey(key); err != nil {
+		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}
 	return nil
 }

@@ -1955,6 +1955,202 @@ func (*BatchGetAnswer_Value) isBatchGetAnswer_Is() {}
 
 func (*BatchGetAnswer_Error) isBatchGetAnswer_Is() {}
 
+// GenericWrite carries every write of one key that has no message of its own,
+// from a router to a store. It is not meant for clients.
+type GenericWrite struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A Kind of package shard/command, which defines value and number for it.
+	Op             uint32     `protobuf:"varint,1,opt,name=op,proto3" json:"op,omitempty"`
+	Key            []byte     `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value          []byte     `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	Number         int64      `protobuf:"zigzag64,4,opt,name=number,proto3" json:"number,omitempty"`
+	Condition      *Condition `protobuf:"bytes,5,opt,name=condition,proto3" json:"condition,omitempty"`
+	Expiry         *Expiry    `protobuf:"bytes,6,opt,name=expiry,proto3" json:"expiry,omitempty"`
+	ReturnPrevious bool       `protobuf:"varint,7,opt,name=return_previous,json=returnPrevious,proto3" json:"return_previous,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GenericWrite) Reset() {
+	*x = GenericWrite{}
+	mi := &file_kvpb_kv_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GenericWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GenericWrite) ProtoMessage() {}
+
+func (x *GenericWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GenericWrite.ProtoReflect.Descriptor instead.
+func (*GenericWrite) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *GenericWrite) GetOp() uint32 {
+	if x != nil {
+		return x.Op
+	}
+	return 0
+}
+
+func (x *GenericWrite) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *GenericWrite) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *GenericWrite) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *GenericWrite) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+func (x *GenericWrite) GetExpiry() *Expiry {
+	if x != nil {
+		return x.Expiry
+	}
+	return nil
+}
+
+func (x *GenericWrite) GetReturnPrevious() bool {
+	if x != nil {
+		return x.ReturnPrevious
+	}
+	return false
+}
+
+// GenericResult answers a GenericWrite.
+type GenericResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Op            uint32                 `protobuf:"varint,1,opt,name=op,proto3" json:"op,omitempty"`
+	Applied       bool                   `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
+	Existed       bool                   `protobuf:"varint,3,opt,name=existed,proto3" json:"existed,omitempty"`
+	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	ExpiryMs      uint64                 `protobuf:"varint,5,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	Previous      *Record                `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`
+	Number        int64                  `protobuf:"zigzag64,7,opt,name=number,proto3" json:"number,omitempty"`
+	Text          []byte                 `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GenericResult) Reset() {
+	*x = GenericResult{}
+	mi := &file_kvpb_kv_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GenericResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GenericResult) ProtoMessage() {}
+
+func (x *GenericResult) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GenericResult.ProtoReflect.Descriptor instead.
+func (*GenericResult) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *GenericResult) GetOp() uint32 {
+	if x != nil {
+		return x.Op
+	}
+	return 0
+}
+
+func (x *GenericResult) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *GenericResult) GetExisted() bool {
+	if x != nil {
+		return x.Existed
+	}
+	return false
+}
+
+func (x *GenericResult) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *GenericResult) GetExpiryMs() uint64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
+func (x *GenericResult) GetPrevious() *Record {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *GenericResult) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *GenericResult) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
 // Write is one operation of a batch.
 type Write struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1967,6 +2163,7 @@ type Write struct {
 	//	*Write_Append
 	//	*Write_SetRange
 	//	*Write_Expire
+	//	*Write_Generic
 	Is            isWrite_Is `protobuf_oneof:"is"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1974,7 +2171,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kvpb_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2183,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kvpb_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2196,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{23}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Write) GetIs() isWrite_Is {
@@ -2072,6 +2269,15 @@ func (x *Write) GetExpire() *ExpireRequest {
 	return nil
 }
 
+func (x *Write) GetGeneric() *GenericWrite {
+	if x != nil {
+		if x, ok := x.Is.(*Write_Generic); ok {
+			return x.Generic
+		}
+	}
+	return nil
+}
+
 type isWrite_Is interface {
 	isWrite_Is()
 }
@@ -2104,6 +2310,10 @@ type Write_Expire struct {
 	Expire *ExpireRequest `protobuf:"bytes,7,opt,name=expire,proto3,oneof"`
 }
 
+type Write_Generic struct {
+	Generic *GenericWrite `protobuf:"bytes,8,opt,name=generic,proto3,oneof"`
+}
+
 func (*Write_Put) isWrite_Is() {}
 
 func (*Write_Delete) isWrite_Is() {}
@@ -2118,6 +2328,8 @@ func (*Write_SetRange) isWrite_Is() {}
 
 func (*Write_Expire) isWrite_Is() {}
 
+func (*Write_Generic) isWrite_Is() {}
+
 type WriteAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Is:
@@ -2130,6 +2342,7 @@ type WriteAnswer struct {
 	//	*WriteAnswer_Append
 	//	*WriteAnswer_SetRange
 	//	*WriteAnswer_Expire
+	//	*WriteAnswer_Generic
 	Is            isWriteAnswer_Is `protobuf_oneof:"is"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2137,7 +2350,7 @@ type WriteAnswer struct {
 
 func (x *WriteAnswer) Reset() {
 	*x = WriteAnswer{}
-	mi := &file_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kvpb_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2362,7 @@ func (x *WriteAnswer) String() string {
 func (*WriteAnswer) ProtoMessage() {}
 
 func (x *WriteAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kvpb_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2375,7 @@ func (x *WriteAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAnswer.ProtoReflect.Descriptor instead.
 func (*WriteAnswer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{24}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WriteAnswer) GetIs() isWriteAnswer_Is {
@@ -2244,6 +2457,15 @@ func (x *WriteAnswer) GetExpire() *ExpireResponse {
 	return nil
 }
 
+func (x *WriteAnswer) GetGeneric() *GenericResult {
+	if x != nil {
+		if x, ok := x.Is.(*WriteAnswer_Generic); ok {
+			return x.Generic
+		}
+	}
+	return nil
+}
+
 type isWriteAnswer_Is interface {
 	isWriteAnswer_Is()
 }
@@ -2280,6 +2502,10 @@ type WriteAnswer_Expire struct {
 	Expire *ExpireResponse `protobuf:"bytes,8,opt,name=expire,proto3,oneof"`
 }
 
+type WriteAnswer_Generic struct {
+	Generic *GenericResult `protobuf:"bytes,9,opt,name=generic,proto3,oneof"`
+}
+
 func (*WriteAnswer_Error) isWriteAnswer_Is() {}
 
 func (*WriteAnswer_Put) isWriteAnswer_Is() {}
@@ -2296,6 +2522,8 @@ func (*WriteAnswer_SetRange) isWriteAnswer_Is() {}
 
 func (*WriteAnswer_Expire) isWriteAnswer_Is() {}
 
+func (*WriteAnswer_Generic) isWriteAnswer_Is() {}
+
 type BatchWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 1,024, of 8 MiB together. They are applied in this order as far as
@@ -2309,7 +2537,7 @@ type BatchWriteRequest struct {
 
 func (x *BatchWriteRequest) Reset() {
 	*x = BatchWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[25]
+	mi := &file_kvpb_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2549,7 @@ func (x *BatchWriteRequest) String() string {
 func (*BatchWriteRequest) ProtoMessage() {}
 
 func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[25]
+	mi := &file_kvpb_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2562,7 @@ func (x *BatchWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteRequest.ProtoReflect.Descriptor instead.
 func (*BatchWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{25}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BatchWriteRequest) GetWrites() []*Write {
@@ -2364,7 +2592,7 @@ type BatchWriteResponse struct {
 
 func (x *BatchWriteResponse) Reset() {
 	*x = BatchWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[26]
+	mi := &file_kvpb_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2604,7 @@ func (x *BatchWriteResponse) String() string {
 func (*BatchWriteResponse) ProtoMessage() {}
 
 func (x *BatchWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[26]
+	mi := &file_kvpb_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2617,7 @@ func (x *BatchWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchWriteResponse.ProtoReflect.Descriptor instead.
 func (*BatchWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{26}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BatchWriteResponse) GetAnswers() []*WriteAnswer {
@@ -2426,7 +2654,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[27]
+	mi := &file_kvpb_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2666,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[27]
+	mi := &file_kvpb_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2679,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{27}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -2521,7 +2749,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[28]
+	mi := &file_kvpb_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2761,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[28]
+	mi := &file_kvpb_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2774,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{28}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -2584,7 +2812,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kvpb_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2824,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kvpb_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2837,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{29}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -2659,7 +2887,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2899,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2912,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -2718,7 +2946,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2958,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2971,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -2808,7 +3036,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +3048,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +3061,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -2870,7 +3098,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +3110,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +3123,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -2930,7 +3158,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3170,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3183,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -2991,7 +3219,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +3231,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +3244,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -3058,7 +3286,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3070,7 +3298,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3083,7 +3311,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -3121,6 +3349,7 @@ type Request struct {
 	//	*Request_Expire
 	//	*Request_BatchWrite
 	//	*Request_DeletePage
+	//	*Request_Generic
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// Of a write. A router gives its own to a write that comes without.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -3134,7 +3363,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3375,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3388,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Request) GetId() uint64 {
@@ -3289,6 +3518,15 @@ func (x *Request) GetDeletePage() *DeletePageRequest {
 	return nil
 }
 
+func (x *Request) GetGeneric() *GenericWrite {
+	if x != nil {
+		if x, ok := x.Call.(*Request_Generic); ok {
+			return x.Generic
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -3351,6 +3589,10 @@ type Request_DeletePage struct {
 	DeletePage *DeletePageRequest `protobuf:"bytes,15,opt,name=delete_page,json=deletePage,proto3,oneof"`
 }
 
+type Request_Generic struct {
+	Generic *GenericWrite `protobuf:"bytes,17,opt,name=generic,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -3372,6 +3614,8 @@ func (*Request_Expire) isRequest_Call() {}
 func (*Request_BatchWrite) isRequest_Call() {}
 
 func (*Request_DeletePage) isRequest_Call() {}
+
+func (*Request_Generic) isRequest_Call() {}
 
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3395,6 +3639,7 @@ type Response struct {
 	//	*Response_Expire
 	//	*Response_BatchWrite
 	//	*Response_DeletePage
+	//	*Response_Generic
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3402,7 +3647,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3659,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3672,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Response) GetId() uint64 {
@@ -3559,6 +3804,15 @@ func (x *Response) GetDeletePage() *DeletePageResponse {
 	return nil
 }
 
+func (x *Response) GetGeneric() *GenericResult {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_Generic); ok {
+			return x.Generic
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -3611,6 +3865,10 @@ type Response_DeletePage struct {
 	DeletePage *DeletePageResponse `protobuf:"bytes,15,opt,name=delete_page,json=deletePage,proto3,oneof"`
 }
 
+type Response_Generic struct {
+	Generic *GenericResult `protobuf:"bytes,16,opt,name=generic,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -3635,6 +3893,8 @@ func (*Response_BatchWrite) isResponse_Answer() {}
 
 func (*Response_DeletePage) isResponse_Answer() {}
 
+func (*Response_Generic) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -3644,7 +3904,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3916,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3929,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -3688,7 +3948,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +3960,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +3973,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -3738,7 +3998,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +4010,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +4023,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -3816,7 +4076,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +4088,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +4101,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -4036,7 +4296,24 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0eBatchGetAnswer\x122\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x05value\x122\n" +
 	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05errorB\x04\n" +
-	"\x02is\"\xb5\x03\n" +
+	"\x02is\"\xee\x01\n" +
+	"\fGenericWrite\x12\x0e\n" +
+	"\x02op\x18\x01 \x01(\rR\x02op\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x12R\x06number\x126\n" +
+	"\tcondition\x18\x05 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\x12-\n" +
+	"\x06expiry\x18\x06 \x01(\v2\x15.miruvor.kv.v1.ExpiryR\x06expiry\x12'\n" +
+	"\x0freturn_previous\x18\a \x01(\bR\x0ereturnPrevious\"\xe9\x01\n" +
+	"\rGenericResult\x12\x0e\n" +
+	"\x02op\x18\x01 \x01(\rR\x02op\x12\x18\n" +
+	"\aapplied\x18\x02 \x01(\bR\aapplied\x12\x18\n" +
+	"\aexisted\x18\x03 \x01(\bR\aexisted\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x1b\n" +
+	"\texpiry_ms\x18\x05 \x01(\x04R\bexpiryMs\x121\n" +
+	"\bprevious\x18\x06 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\x12\x16\n" +
+	"\x06number\x18\a \x01(\x12R\x06number\x12\x12\n" +
+	"\x04text\x18\b \x01(\fR\x04text\"\xee\x03\n" +
 	"\x05Write\x12-\n" +
 	"\x03put\x18\x01 \x01(\v2\x19.miruvor.kv.v1.PutRequestH\x00R\x03put\x126\n" +
 	"\x06delete\x18\x02 \x01(\v2\x1c.miruvor.kv.v1.DeleteRequestH\x00R\x06delete\x12?\n" +
@@ -4044,8 +4321,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0fincrement_float\x18\x04 \x01(\v2$.miruvor.kv.v1.IncrementFloatRequestH\x00R\x0eincrementFloat\x126\n" +
 	"\x06append\x18\x05 \x01(\v2\x1c.miruvor.kv.v1.AppendRequestH\x00R\x06append\x12=\n" +
 	"\tset_range\x18\x06 \x01(\v2\x1e.miruvor.kv.v1.SetRangeRequestH\x00R\bsetRange\x126\n" +
-	"\x06expire\x18\a \x01(\v2\x1c.miruvor.kv.v1.ExpireRequestH\x00R\x06expireB\x04\n" +
-	"\x02is\"\xf6\x03\n" +
+	"\x06expire\x18\a \x01(\v2\x1c.miruvor.kv.v1.ExpireRequestH\x00R\x06expire\x127\n" +
+	"\ageneric\x18\b \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\agenericB\x04\n" +
+	"\x02is\"\xb0\x04\n" +
 	"\vWriteAnswer\x122\n" +
 	"\x05error\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
 	"\x03put\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.PutResponseH\x00R\x03put\x127\n" +
@@ -4054,7 +4332,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0fincrement_float\x18\x05 \x01(\v2%.miruvor.kv.v1.IncrementFloatResponseH\x00R\x0eincrementFloat\x127\n" +
 	"\x06append\x18\x06 \x01(\v2\x1d.miruvor.kv.v1.AppendResponseH\x00R\x06append\x12>\n" +
 	"\tset_range\x18\a \x01(\v2\x1f.miruvor.kv.v1.SetRangeResponseH\x00R\bsetRange\x127\n" +
-	"\x06expire\x18\b \x01(\v2\x1d.miruvor.kv.v1.ExpireResponseH\x00R\x06expireB\x04\n" +
+	"\x06expire\x18\b \x01(\v2\x1d.miruvor.kv.v1.ExpireResponseH\x00R\x06expire\x128\n" +
+	"\ageneric\x18\t \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\agenericB\x04\n" +
 	"\x02is\"Y\n" +
 	"\x11BatchWriteRequest\x12,\n" +
 	"\x06writes\x18\x01 \x03(\v2\x14.miruvor.kv.v1.WriteR\x06writes\x12\x16\n" +
@@ -4111,7 +4390,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xe6\x06\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x9f\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -4130,10 +4409,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vbatch_write\x18\x0e \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +
 	"batchWrite\x12C\n" +
 	"\vdelete_page\x18\x0f \x01(\v2 .miruvor.kv.v1.DeletePageRequestH\x00R\n" +
-	"deletePage\x120\n" +
+	"deletePage\x127\n" +
+	"\ageneric\x18\x11 \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\ageneric\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\x9c\x06\n" +
+	"\x04call\"\xd6\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -4151,7 +4431,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vbatch_write\x18\x0e \x01(\v2!.miruvor.kv.v1.BatchWriteResponseH\x00R\n" +
 	"batchWrite\x12D\n" +
 	"\vdelete_page\x18\x0f \x01(\v2!.miruvor.kv.v1.DeletePageResponseH\x00R\n" +
-	"deletePageB\b\n" +
+	"deletePage\x128\n" +
+	"\ageneric\x18\x10 \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\agenericB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -4248,7 +4529,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(Kind)(0),                      // 1: miruvor.kv.v1.Kind
@@ -4276,27 +4557,29 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*BatchGetRequest)(nil),        // 23: miruvor.kv.v1.BatchGetRequest
 	(*BatchGetResponse)(nil),       // 24: miruvor.kv.v1.BatchGetResponse
 	(*BatchGetAnswer)(nil),         // 25: miruvor.kv.v1.BatchGetAnswer
-	(*Write)(nil),                  // 26: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 27: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 28: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 29: miruvor.kv.v1.BatchWriteResponse
-	(*ScanRequest)(nil),            // 30: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 31: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 32: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 33: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 34: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 35: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 36: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 37: miruvor.kv.v1.DeletePageResponse
-	(*Session)(nil),                // 38: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 39: miruvor.kv.v1.Target
-	(*Request)(nil),                // 40: miruvor.kv.v1.Request
-	(*Response)(nil),               // 41: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 42: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 43: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 44: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 45: miruvor.kv.v1.ErrorDetail
-	(*metapb.Epoch)(nil),           // 46: miruvor.meta.v1.Epoch
+	(*GenericWrite)(nil),           // 26: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 27: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 28: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 29: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 30: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 31: miruvor.kv.v1.BatchWriteResponse
+	(*ScanRequest)(nil),            // 32: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 33: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 34: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 35: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 36: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 37: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 38: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 39: miruvor.kv.v1.DeletePageResponse
+	(*Session)(nil),                // 40: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 41: miruvor.kv.v1.Target
+	(*Request)(nil),                // 42: miruvor.kv.v1.Request
+	(*Response)(nil),               // 43: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 44: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 45: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 46: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 47: miruvor.kv.v1.ErrorDetail
+	(*metapb.Epoch)(nil),           // 48: miruvor.meta.v1.Epoch
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	5,  // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
@@ -4320,94 +4603,101 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	5,  // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	25, // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	8,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	45, // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	9,  // 22: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	11, // 23: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13, // 24: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	15, // 25: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 26: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	19, // 27: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21, // 28: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	45, // 29: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10, // 30: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	12, // 31: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14, // 32: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	16, // 33: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 34: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	20, // 35: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22, // 36: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	26, // 37: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	27, // 38: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	5,  // 39: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,  // 40: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	38, // 41: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	5,  // 42: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,  // 43: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	46, // 44: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	39, // 45: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	7,  // 46: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	9,  // 47: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	11, // 48: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13, // 49: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	34, // 50: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	15, // 51: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 52: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	19, // 53: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21, // 54: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	28, // 55: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	36, // 56: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	38, // 57: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	45, // 58: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	8,  // 59: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	10, // 60: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	12, // 61: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14, // 62: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	35, // 63: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	16, // 64: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 65: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	20, // 66: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22, // 67: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	29, // 68: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	37, // 69: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	40, // 70: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	41, // 71: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	1,  // 72: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	2,  // 73: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	44, // 74: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	46, // 75: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	7,  // 76: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	9,  // 77: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	11, // 78: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	13, // 79: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	15, // 80: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 81: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	19, // 82: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	21, // 83: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	23, // 84: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	28, // 85: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	30, // 86: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	32, // 87: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	42, // 88: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	42, // 89: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	8,  // 90: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	10, // 91: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	12, // 92: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	14, // 93: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	16, // 94: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 95: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	20, // 96: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	22, // 97: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	24, // 98: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	29, // 99: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	31, // 100: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	33, // 101: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	43, // 102: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	43, // 103: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	90, // [90:104] is the sub-list for method output_type
-	76, // [76:90] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	47, // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	3,  // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	4,  // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	6,  // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	9,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	11, // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	13, // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	15, // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	17, // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	19, // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	21, // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	26, // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	47, // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10, // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	12, // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	14, // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	16, // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	18, // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	20, // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	22, // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	27, // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	28, // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	29, // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	5,  // 44: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	6,  // 45: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	40, // 46: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	5,  // 47: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	6,  // 48: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	48, // 49: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	41, // 50: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	7,  // 51: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	9,  // 52: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	11, // 53: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	13, // 54: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	36, // 55: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	15, // 56: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	17, // 57: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	19, // 58: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	21, // 59: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	30, // 60: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	38, // 61: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	26, // 62: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	40, // 63: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	47, // 64: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	8,  // 65: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	10, // 66: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	12, // 67: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	14, // 68: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	37, // 69: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	16, // 70: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	18, // 71: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	20, // 72: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	22, // 73: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	31, // 74: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	39, // 75: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	27, // 76: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	42, // 77: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	43, // 78: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	1,  // 79: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	2,  // 80: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	46, // 81: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	48, // 82: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	7,  // 83: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	9,  // 84: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	11, // 85: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	13, // 86: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	15, // 87: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	17, // 88: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	19, // 89: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	21, // 90: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	23, // 91: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	30, // 92: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	32, // 93: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	34, // 94: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	44, // 95: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	44, // 96: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	8,  // 97: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	10, // 98: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	12, // 99: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	14, // 100: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	16, // 101: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	18, // 102: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	20, // 103: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	22, // 104: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	24, // 105: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	31, // 106: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	33, // 107: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	35, // 108: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	45, // 109: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	45, // 110: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	97, // [97:111] is the sub-list for method output_type
+	83, // [83:97] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -4431,7 +4721,7 @@ func file_kvpb_kv_proto_init() {
 		(*BatchGetAnswer_Value)(nil),
 		(*BatchGetAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[23].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[25].OneofWrappers = []any{
 		(*Write_Put)(nil),
 		(*Write_Delete)(nil),
 		(*Write_Increment)(nil),
@@ -4439,8 +4729,9 @@ func file_kvpb_kv_proto_init() {
 		(*Write_Append)(nil),
 		(*Write_SetRange)(nil),
 		(*Write_Expire)(nil),
+		(*Write_Generic)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[24].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[26].OneofWrappers = []any{
 		(*WriteAnswer_Error)(nil),
 		(*WriteAnswer_Put)(nil),
 		(*WriteAnswer_Delete)(nil),
@@ -4449,8 +4740,9 @@ func file_kvpb_kv_proto_init() {
 		(*WriteAnswer_Append)(nil),
 		(*WriteAnswer_SetRange)(nil),
 		(*WriteAnswer_Expire)(nil),
+		(*WriteAnswer_Generic)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[37].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[39].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -4462,8 +4754,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_Expire)(nil),
 		(*Request_BatchWrite)(nil),
 		(*Request_DeletePage)(nil),
+		(*Request_Generic)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[38].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[40].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -4476,6 +4769,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_Expire)(nil),
 		(*Response_BatchWrite)(nil),
 		(*Response_DeletePage)(nil),
+		(*Response_Generic)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4483,7 +4777,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 const (
@@ -132,6 +133,8 @@ func (s *slot) takes(a *ask) bool {
 		return false
 	case s.certain != nil:
 		return false
+	case s.level != a.level:
+		return false // a shard below the higher level would refuse both
 	case s.write && a.write && a.shown && s.former:
 		return false // one answer has no room for several large values, and would lack the later ones
 	case s.write && a.write:
@@ -152,10 +155,10 @@ func (b *batch) place(a ask) ref {
 		return ref{s, 0}
 	}
 	if s.merged == nil {
-		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{asWrite(s.request)}}
+		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(s.request)}}
 		s.request = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: s.merged}}
 	}
-	s.merged.Writes = append(s.merged.Writes, asWrite(a.request))
+	s.merged.Writes = append(s.merged.Writes, write.ToBatch(a.request))
 	s.bytes += a.bytes
 	s.former = s.former || a.former
 	return ref{s, len(s.merged.Writes) - 1}
@@ -224,18 +227,8 @@ func (s *slot) valueBytes(r *kvpb.Response) int {
 	return n
 }
 
-// answered is an answer to a write, alone or of several.
-type answered interface {
-	GetPut() *kvpb.PutResponse
-	GetDelete() *kvpb.DeleteResponse
-	GetExpire() *kvpb.ExpireResponse
-}
-
-// formerBytes is what the former value takes that an answer shows.
-func formerBytes(r answered) int {
-	return len(r.GetPut().GetPrevious().GetValue()) + len(r.GetDelete().GetPrevious().GetValue()) +
-		len(r.GetExpire().GetPrevious().GetValue())
-}
+// formerBytes is the size of the previous value in an answer.
+func formerBytes(a write.Answer) int { return len(write.ResultOf(a).Previous.GetValue()) }
 
 func (b *batch) wake() {
 	select {

@@ -26,12 +26,14 @@ const (
 	tooMuchHeld    = "this router holds as many bytes of commands and answers as it may: send or ask for less at once"
 	errTooMuchHeld = "TRYAGAIN " + tooMuchHeld
 	errLoading     = "LOADING this router has no routes yet: is a placement driver running?"
-	errEmptyKey    = "ERR the key is empty: a key has 1 to 4096 bytes"
-	errKeyTooLong  = "ERR the key has more than 4096 bytes, the maximum"
-	errValueTooBig = "ERR the value has more than 4194304 bytes, the maximum"
 )
 
-var errCommandTooLarge = fmt.Sprintf("ERR the command has more than %d bytes, the maximum: send less at once", maxCommandBytes)
+var (
+	errEmptyKey        = fmt.Sprintf("ERR the key is empty: a key has 1 to %d bytes", maxKeyBytes)
+	errKeyTooLong      = fmt.Sprintf("ERR the key has more than %d bytes, the maximum", maxKeyBytes)
+	errValueTooBig     = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", maxValueBytes)
+	errCommandTooLarge = fmt.Sprintf("ERR the command has more than %d bytes, the maximum: send less at once", maxCommandBytes)
+)
 
 func errArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // expiryCommands set and tell until when keys live. Times that are given as a
@@ -49,7 +51,7 @@ func planExpire(unit int64, absolute bool) func(*planner, [][]byte) reply {
 		if trouble != "" {
 			return fails(trouble)
 		}
-		p.expire(&kvpb.ExpireRequest{Key: args[1], Expiry: expiry, When: when})
+		p.write(&write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: expiry, When: when})
 		return replyExpired
 	}
 }
@@ -110,11 +112,11 @@ func replyExpired(w *writer, answers []*kvpb.Response) {
 		w.fail(textOf(d))
 		return
 	}
-	w.truth(answers[0].GetExpire().GetApplied())
+	w.truth(write.ResultOf(answers[0]).Applied)
 }
 
 func planPersist(p *planner, args [][]byte) reply {
-	p.expire(&kvpb.ExpireRequest{Key: args[1], Expiry: never(), When: kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE})
+	p.write(&write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: never(), When: kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE})
 	return replyExpired
 }
 

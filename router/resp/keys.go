@@ -2,6 +2,8 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // keyCommands are those of Redis's generic group that name their keys.
@@ -39,7 +41,7 @@ func planDelete(p *planner, args [][]byte) reply {
 	for _, key := range args[1:] {
 		if !seen[string(key)] {
 			seen[string(key)] = true
-			p.delete(&kvpb.DeleteRequest{Key: key})
+			p.write(&write.Write{Op: shardcmd.Delete, Key: key})
 		}
 	}
 	return func(w *writer, answers []*kvpb.Response) {
@@ -49,7 +51,7 @@ func planDelete(p *planner, args [][]byte) reply {
 		}
 		var n int64
 		for _, a := range answers {
-			if a.GetDelete().GetExisted() {
+			if write.ResultOf(a).Existed {
 				n++
 			}
 		}

@@ -2,10 +2,10 @@ package resp_test
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // batch applies writes in order; an atomic one all or none. As a store does, it
@@ -31,44 +31,15 @@ func (m *model) batch(r *kvpb.BatchWriteRequest) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: a}}
 }
 
-func requestOf(w *kvpb.Write) *kvpb.Request {
-	switch is := w.Is.(type) {
-	case *kvpb.Write_Put:
-		return &kvpb.Request{Call: &kvpb.Request_Put{Put: is.Put}}
-	case *kvpb.Write_Delete:
-		return &kvpb.Request{Call: &kvpb.Request_Delete{Delete: is.Delete}}
-	case *kvpb.Write_Increment:
-		return &kvpb.Request{Call: &kvpb.Request_Increment{Increment: is.Increment}}
-	case *kvpb.Write_IncrementFloat:
-		return &kvpb.Request{Call: &kvpb.Request_IncrementFloat{IncrementFloat: is.IncrementFloat}}
-	case *kvpb.Write_Append:
-		return &kvpb.Request{Call: &kvpb.Request_Append{Append: is.Append}}
-	case *kvpb.Write_SetRange:
-		return &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: is.SetRange}}
-	case *kvpb.Write_Expire:
-		return &kvpb.Request{Call: &kvpb.Request_Expire{Expire: is.Expire}}
-	}
-	panic(fmt.Sprintf("no write: %v", w))
+func requestOf(item *kvpb.Write) *kvpb.Request {
+	w := write.Of(item)
+	return w.Request()
 }
 
 func answerOf(r *kvpb.Response) *kvpb.WriteAnswer {
-	switch is := r.Answer.(type) {
-	case *kvpb.Response_Error:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: is.Error}}
-	case *kvpb.Response_Put:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Put{Put: is.Put}}
-	case *kvpb.Response_Delete:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Delete{Delete: is.Delete}}
-	case *kvpb.Response_Increment:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Increment{Increment: is.Increment}}
-	case *kvpb.Response_IncrementFloat:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_IncrementFloat{IncrementFloat: is.IncrementFloat}}
-	case *kvpb.Response_Append:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Append{Append: is.Append}}
-	case *kvpb.Response_SetRange:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_SetRange{SetRange: is.SetRange}}
-	case *kvpb.Response_Expire:
-		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Expire{Expire: is.Expire}}
+	if d := r.GetError(); d != nil {
+		return &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}
 	}
-	panic(fmt.Sprintf("no answer to a write: %v", r))
+	result := write.ResultOf(r)
+	return result.BatchItem()
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // numberCommands are those of Redis's string group that count.
@@ -36,8 +38,8 @@ func numberCommands() []command {
 
 func planIncrement(delta int64) func(*planner, [][]byte) reply {
 	return func(p *planner, args [][]byte) reply {
-		p.increment(&kvpb.IncrementRequest{Key: args[1], Delta: delta})
-		return replySum
+		p.write(&write.Write{Op: shardcmd.Increment, Key: args[1], Number: delta})
+		return replyNumber
 	}
 }
 
@@ -50,29 +52,29 @@ func planIncrementBy(sign int64) func(*planner, [][]byte) reply {
 		case sign < 0 && delta == math.MinInt64:
 			return fails("ERR decrement would overflow")
 		}
-		p.increment(&kvpb.IncrementRequest{Key: args[1], Delta: sign * delta})
-		return replySum
+		p.write(&write.Write{Op: shardcmd.Increment, Key: args[1], Number: sign * delta})
+		return replyNumber
 	}
 }
 
-func replySum(w *writer, answers []*kvpb.Response) {
+func replyNumber(w *writer, answers []*kvpb.Response) {
 	if d := answers[0].GetError(); d != nil {
 		w.fail(textOf(d))
 		return
 	}
-	w.int(answers[0].GetIncrement().GetValue())
+	w.int(write.ResultOf(answers[0]).Number)
 }
 
 func planIncrementFloat(p *planner, args [][]byte) reply {
 	if !isFloat(args[2]) {
 		return fails(errNotFloat)
 	}
-	p.incrementFloat(&kvpb.IncrementFloatRequest{Key: args[1], Delta: string(args[2])})
+	p.write(&write.Write{Op: shardcmd.IncrementFloat, Key: args[1], Value: args[2]})
 	return func(w *writer, answers []*kvpb.Response) {
 		d := answers[0].GetError()
 		switch {
 		case d == nil:
-			w.text(answers[0].GetIncrementFloat().GetValue())
+			w.text(write.ResultOf(answers[0]).Text)
 		case d.Reason == kvpb.Reason_REASON_OVERFLOW:
 			w.fail(errNaN)
 		default:

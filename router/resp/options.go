@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
 )
 
 // setOptions is what may stand behind SET and GETEX.
@@ -101,15 +102,12 @@ func (o *setOptions) readExpiry(name string) {
 
 func never() *kvpb.Expiry { return &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}} }
 
-// maxTime bounds what shards take for a time, in ms: 146 million years.
-const maxTime = 1 << 62
-
 func at(ms int64) *kvpb.Expiry {
-	return &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: uint64(min(ms, maxTime))}}
+	return &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: uint64(min(ms, shardcmd.MaxTime))}}
 }
 
 func within(ms int64) *kvpb.Expiry {
-	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, maxTime))}}
+	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, shardcmd.MaxTime))}}
 }
 
 // parseTTL reads a time to live in units of so many milliseconds. It must end

@@ -2,6 +2,8 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 func planStrLen(p *planner, args [][]byte) reply {
@@ -16,7 +18,7 @@ func planStrLen(p *planner, args [][]byte) reply {
 }
 
 func planAppend(p *planner, args [][]byte) reply {
-	p.append(&kvpb.AppendRequest{Key: args[1], Value: args[2]})
+	p.write(&write.Write{Op: shardcmd.Append, Key: args[1], Value: args[2]})
 	return replyLength
 }
 
@@ -31,11 +33,7 @@ func replyLength(w *writer, answers []*kvpb.Response) {
 		w.fail(textOf(d))
 		return
 	}
-	if r := answers[0].GetAppend(); r != nil {
-		w.int(int64(r.Length))
-		return
-	}
-	w.int(int64(answers[0].GetSetRange().GetLength()))
+	w.int(write.ResultOf(answers[0]).Number)
 }
 
 func planSetRange(p *planner, args [][]byte) reply {
@@ -50,7 +48,7 @@ func planSetRange(p *planner, args [][]byte) reply {
 	case offset+int64(len(args[3])) > maxValueBytes || offset > maxValueBytes:
 		return fails(errStringTooBig)
 	}
-	p.setRange(&kvpb.SetRangeRequest{Key: args[1], Offset: uint64(offset), Value: args[3]})
+	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
 	return replyLength
 }
 

@@ -2,6 +2,8 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // stringCommands are those of Redis's string group that set and get values.
@@ -112,7 +114,7 @@ func planSet(p *planner, args [][]byte) reply {
 	if trouble != "" {
 		return fails(trouble)
 	}
-	p.put(&kvpb.PutRequest{Key: args[1], Value: args[2], Condition: o.condition, ReturnPrevious: o.get, Expiry: o.expiry})
+	p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], Condition: o.condition, ReturnPrevious: o.get, Expiry: o.expiry})
 	if o.get {
 		return replyPrevious
 	}
@@ -125,18 +127,14 @@ func replyPrevious(w *writer, answers []*kvpb.Response) {
 		w.fail(textOf(d))
 		return
 	}
-	if del := answers[0].GetDelete(); del != nil {
-		w.record(del.Previous)
-		return
-	}
-	w.record(answers[0].GetPut().GetPrevious())
+	w.record(write.ResultOf(answers[0]).Previous)
 }
 
 func replyApplied(w *writer, answers []*kvpb.Response) {
 	switch d := answers[0].GetError(); {
 	case d != nil:
 		w.fail(textOf(d))
-	case answers[0].GetPut().GetApplied():
+	case write.ResultOf(answers[0]).Applied:
 		w.ok()
 	default:
 		w.null()
@@ -148,13 +146,13 @@ func absent() *kvpb.Condition { return &kvpb.Condition{Is: &kvpb.Condition_Absen
 func present() *kvpb.Condition { return &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}} }
 
 func planSetNX(p *planner, args [][]byte) reply {
-	p.put(&kvpb.PutRequest{Key: args[1], Value: args[2], Condition: absent()})
+	p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], Condition: absent()})
 	return func(w *writer, answers []*kvpb.Response) {
 		if d := answers[0].GetError(); d != nil {
 			w.fail(textOf(d))
 			return
 		}
-		w.truth(answers[0].GetPut().GetApplied())
+		w.truth(write.ResultOf(answers[0]).Applied)
 	}
 }
 
@@ -164,18 +162,18 @@ func planSetEx(unit int64) func(*planner, [][]byte) reply {
 		if trouble != "" {
 			return fails(trouble)
 		}
-		p.put(&kvpb.PutRequest{Key: args[1], Value: args[3], Expiry: expiry})
+		p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[3], Expiry: expiry})
 		return replyApplied
 	}
 }
 
 func planGetSet(p *planner, args [][]byte) reply {
-	p.put(&kvpb.PutRequest{Key: args[1], Value: args[2], ReturnPrevious: true})
+	p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], ReturnPrevious: true})
 	return replyPrevious
 }
 
 func planGetDel(p *planner, args [][]byte) reply {
-	p.delete(&kvpb.DeleteRequest{Key: args[1], ReturnPrevious: true})
+	p.write(&write.Write{Op: shardcmd.Delete, Key: args[1], ReturnPrevious: true})
 	return replyPrevious
 }
 
@@ -200,14 +198,8 @@ func planGetEx(p *planner, args [][]byte) reply {
 		p.get(args[1])
 		return replyValue
 	}
-	p.expire(&kvpb.ExpireRequest{Key: args[1], Expiry: o.expiry, ReturnPrevious: true})
-	return func(w *writer, answers []*kvpb.Response) {
-		if d := answers[0].GetError(); d != nil {
-			w.fail(textOf(d))
-			return
-		}
-		w.record(answers[0].GetExpire().GetPrevious())
-	}
+	p.write(&write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: o.expiry, ReturnPrevious: true})
+	return replyPrevious
 }
 
 func planMGet(p *planner, args [][]byte) reply {
@@ -233,7 +225,7 @@ func planMSet(p *planner, args [][]byte) reply {
 		return fails(errArity(p.name))
 	}
 	for _, pair := range pairs {
-		p.put(&kvpb.PutRequest{Key: pair[0], Value: pair[1]})
+		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1]})
 	}
 	return func(w *writer, answers []*kvpb.Response) {
 		if text := partial(answers); text != "" {
@@ -281,10 +273,10 @@ func planMSetNX(p *planner, args [][]byte) reply {
 func (p *planner) putAllIfNone(pairs [][2][]byte) {
 	b := &kvpb.BatchWriteRequest{Atomic: true}
 	for _, pair := range pairs {
-		p.put(&kvpb.PutRequest{Key: pair[0], Value: pair[1], Condition: absent()})
+		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: absent()})
 	}
 	for _, a := range p.asked {
-		b.Writes = append(b.Writes, asWrite(a.request))
+		b.Writes = append(b.Writes, write.ToBatch(a.request))
 	}
 	p.forget()
 	p.asked = append(p.asked, ask{

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // maxKeyBytes is the router's limit. A batch checks it up front: the router sees
 // the reads only after the writes, and does not know the number of an operation.
-const maxKeyBytes = 4 << 10
+const maxKeyBytes = command.MaxKey
 
 // operation is one of a batch: get, put, delete or increment. A field that was
 // not given has its zero value.

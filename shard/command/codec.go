@@ -23,12 +23,12 @@ import (
 //	flags  u8: bits 0-2 guard, bit 3 return previous,
 //	           from format 2 on: bits 4-5 lifetime, bit 6 session, bit 7 atomic
 //	length, key
-//	Put, IncrementFloat, Append: length, value
-//	Increment: number (zigzag)         SetRange: number, length, value
-//	Expire: when (u8)                  DeleteRange: number, length, value
-//	RaiseFence: term, number           Batch: count, and as many commands
+//	the operands of the kind (kinds.go), if any:
+//	  valueOnly: length, value         numberAndValue: number, length, value
+//	  signedNumber: number (zigzag)    whenOnly: when (u8)
+//	  fenceOnly: term, number          writesOnly: count, and as many commands
 //	IfVersion: version                 IfValue: length, value
-//	For, Until: ms                     RaiseLevel: number (zigzag)
+//	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
 //
 // Format 1 had Put, Delete, Increment and RaiseFence.
@@ -79,19 +79,19 @@ func AppendHeader(b []byte, h Header) []byte {
 func (c *Command) AppendTo(b []byte) []byte {
 	b = append(b, byte(c.Kind), c.flags())
 	b = appendBytes(b, c.Key)
-	switch c.Kind {
-	case Put, IncrementFloat, Append:
+	switch kinds[c.Kind].operands {
+	case valueOnly:
 		b = appendBytes(b, c.Value)
-	case Increment, RaiseLevel:
+	case signedNumber:
 		b = binary.AppendVarint(b, c.Number)
-	case RaiseFence:
+	case fenceOnly:
 		b = binary.AppendUvarint(b, c.Fence.Term)
 		b = binary.AppendUvarint(b, c.Fence.Number)
-	case SetRange, DeleteRange:
+	case numberAndValue:
 		b = appendBytes(binary.AppendUvarint(b, uint64(c.Number)), c.Value)
-	case Expire:
+	case whenOnly:
 		b = append(b, byte(c.When))
-	case Batch:
+	case writesOnly:
 		b = binary.AppendUvarint(b, uint64(len(c.Writes)))
 		for i := range c.Writes {
 			b = c.Writes[i].AppendTo(b)
@@ -141,10 +141,7 @@ func (c *Command) Size() int {
 // Reach is how much of values the command makes at least: a small one may write far
 // behind the end of what is there.
 func (c *Command) Reach() int {
-	reach := len(c.Value)
-	if c.Kind == SetRange {
-		reach += int(c.Number)
-	}
+	reach := len(c.Value) + int(c.Kind.Offset(c.Number))
 	for i := range c.Writes {
 		reach += c.Writes[i].Reach()
 	}
@@ -222,18 +219,18 @@ func (d *Decoder) command(c *Command) {
 		return
 	}
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
-	switch kind {
-	case Put, IncrementFloat, Append:
+	switch kinds[kind].operands {
+	case valueOnly:
 		c.Value = d.bytes()
-	case Increment, RaiseLevel:
+	case signedNumber:
 		c.Number = d.varint()
-	case RaiseFence:
+	case fenceOnly:
 		c.Fence = Fence{Term: d.uvarint(), Number: d.uvarint()}
-	case SetRange, DeleteRange:
+	case numberAndValue:
 		c.Number, c.Value = int64(d.uvarint()), d.bytes()
-	case Expire:
+	case whenOnly:
 		c.When = When(d.byte())
-	case Batch:
+	case writesOnly:
 		d.writes(c)
 	}
 	c.Condition.Guard = Guard(flags & guardBits)

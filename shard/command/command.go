@@ -39,44 +39,6 @@ const (
 	MaxEntryBytes = 1 << 20
 )
 
-// Kind is what a command does.
-type Kind uint8
-
-const (
-	// Put stores Value under Key.
-	Put Kind = iota + 1
-	// Delete removes Key.
-	Delete
-	// Increment adds Number to the decimal integer under Key; an absent key
-	// counts as 0.
-	Increment
-	// RaiseFence lets no order stand that was given under a lesser Fence. It
-	// has no key.
-	RaiseFence
-	// IncrementFloat adds the decimal number in Value; an absent key counts as 0.
-	IncrementFloat
-	// Append adds Value behind what Key holds.
-	Append
-	// SetRange puts Value into what Key holds, at Number.
-	SetRange
-	// Expire gives what Key holds another Expiry, if When allows.
-	Expire
-	// Batch does Writes in their order: with Atomic all of them or none.
-	Batch
-	// DeleteRange removes the first Number keys from Key on, below Value. Either
-	// bound is open if it is empty.
-	DeleteRange
-	// Reap removes what Key holds, if it has expired and is of the version of
-	// the Condition: what a leader found in the index of expiries.
-	Reap
-	// Tick does nothing: the entry is there for its time.
-	Tick
-	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
-	RaiseLevel
-
-	lastKind = RaiseLevel
-)
-
 // Fence orders what placement drivers order: by the term of who gave the order,
 // then by number.
 type Fence struct{ Term, Number uint64 }
@@ -182,12 +144,10 @@ func (c *Command) Reads() bool {
 // answer, far more than it carries: what the key held before.
 func (c *Command) MayMakeMore() bool {
 	switch c.Kind {
-	case Append, SetRange, Expire, Batch:
-		return true
 	case Reap, Tick, DeleteRange:
 		return false
 	}
-	return c.ReturnPrevious || c.Condition.Guard != Unguarded
+	return kinds[c.Kind].rewrites || c.ReturnPrevious || c.Condition.Guard != Unguarded
 }
 
 // Header opens an envelope. The i-th command of the entry belongs to proposal

@@ -13,7 +13,7 @@ func (c *Command) Level() level.Level {
 		// A replica that does not support the target must stop at this entry.
 		return level.Of(uint64(c.Number))
 	}
-	needed := level.First
+	needed := c.Kind.Level()
 	for i := range c.Writes {
 		needed = max(needed, c.Writes[i].Level())
 	}

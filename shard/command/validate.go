@@ -2,9 +2,18 @@ package command
 
 import "fmt"
 
+// TooLargeError is the error for an exceeded size limit.
+type TooLargeError string
+
+func (e TooLargeError) Error() string { return string(e) }
+
+func tooLarge(what string, bytes, limit int) error {
+	return TooLargeError(fmt.Sprintf("the %s has %d bytes, at most %d are allowed", what, bytes, limit))
+}
+
 // Validate reports the first limit that the command breaks.
 func (c *Command) Validate() error {
-	if c.Kind < Put || c.Kind > lastKind {
+	if c.Kind.Level() == 0 {
 		return fmt.Errorf("there is no command of kind %d", c.Kind)
 	}
 	if err := c.checkKey(); err != nil {
@@ -45,23 +54,28 @@ func (c *Command) checkKey() error {
 		}
 		return fmt.Errorf("the bounds of the range have %d and %d bytes; a key has at most %d", len(c.Key), len(c.Value), MaxKey)
 	}
+	return CheckKey(c.Key)
+}
+
+// CheckKey checks the key of a read or a write.
+func CheckKey(key []byte) error {
 	switch {
-	case len(c.Key) == 0:
-		return fmt.Errorf("the key is empty; a key has 1 to %d bytes", MaxKey)
-	case len(c.Key) > MaxKey:
-		return fmt.Errorf("the key has %d bytes; a key has 1 to %d bytes", len(c.Key), MaxKey)
+	case len(key) == 0:
+		return fmt.Errorf("the key is empty: a key has 1 to %d bytes", MaxKey)
+	case len(key) > MaxKey:
+		return tooLarge("key", len(key), MaxKey)
 	}
 	return nil
 }
 
 func (c *Command) checkSizes() error {
-	switch {
-	case len(c.Value) > MaxValue:
-		return fmt.Errorf("the value has %d bytes; a value has at most %d bytes", len(c.Value), MaxValue)
+	switch offset := c.Kind.Offset(c.Number); {
 	case c.Kind == IncrementFloat && len(c.Value) > MaxNumber:
-		return fmt.Errorf("the number has %d bytes; at most %d are allowed", len(c.Value), MaxNumber)
-	case c.Kind == SetRange && (c.Number < 0 || c.Number > int64(MaxValue-len(c.Value))):
-		return fmt.Errorf("%d bytes at %d would make a value of more than %d bytes", len(c.Value), c.Number, MaxValue)
+		return tooLarge("number", len(c.Value), MaxNumber)
+	case len(c.Value) > MaxValue:
+		return tooLarge("value", len(c.Value), MaxValue)
+	case kinds[c.Kind].perByte > 0 && c.Number < 0, offset > int64(MaxValue-len(c.Value)):
+		return TooLargeError(fmt.Sprintf("%d bytes at %d would make a value of more than %d bytes", len(c.Value), uint64(offset), MaxValue))
 	case c.Kind == DeleteRange && (c.Number < 1 || c.Number > MaxDeletes):
 		return fmt.Errorf("a step removes 1 to %d keys, not %d", MaxDeletes, c.Number)
 	}
@@ -74,7 +88,7 @@ func (c *Command) checkCondition() error {
 	case guard > IfValue:
 		return fmt.Errorf("there is no condition of kind %d", guard)
 	case len(c.Condition.Value) > MaxValue:
-		return fmt.Errorf("the value of the condition has %d bytes; a value has at most %d bytes", len(c.Condition.Value), MaxValue)
+		return tooLarge("value of the condition", len(c.Condition.Value), MaxValue)
 	case c.Kind == Reap && guard != IfVersion:
 		return fmt.Errorf("what has expired is removed by its version")
 	case guard != Unguarded && (c.Kind == Batch || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
@@ -93,7 +107,7 @@ func (c *Command) checkExpiry() error {
 	case e.Lifetime != Forever && c.Kind != Put && c.Kind != Expire:
 		return fmt.Errorf("only Put and Expire set an expiry")
 	case c.Kind == Expire && e.Lifetime == AsBefore:
-		return fmt.Errorf("an Expire says what the expiry shall be")
+		return fmt.Errorf("an Expire cannot keep the expiry: give ttl_ms, at_ms or never")
 	case c.When > IfCutShort, c.When != Always && c.Kind != Expire:
 		return fmt.Errorf("there is no restriction of kind %d here", c.When)
 	}
@@ -101,9 +115,6 @@ func (c *Command) checkExpiry() error {
 }
 
 func (c *Command) checkWrites() error {
-	if len(c.Writes) == 0 || len(c.Writes) > MaxBatch {
-		return fmt.Errorf("the batch has %d writes; 1 to %d are allowed", len(c.Writes), MaxBatch)
-	}
 	bytes := 0
 	for i := range c.Writes {
 		w := &c.Writes[i]
@@ -115,8 +126,18 @@ func (c *Command) checkWrites() error {
 		}
 		bytes += len(w.Key) + len(w.Value) + len(w.Condition.Value)
 	}
-	if bytes > MaxBatchBytes {
-		return fmt.Errorf("the batch has %d bytes; at most %d are allowed", bytes, MaxBatchBytes)
+	return CheckBatch(len(c.Writes), bytes)
+}
+
+// CheckBatch checks the size of a batch.
+func CheckBatch(writes, bytes int) error {
+	switch {
+	case writes == 0:
+		return fmt.Errorf("the batch is empty")
+	case writes > MaxBatch:
+		return TooLargeError(fmt.Sprintf("the batch has %d writes, at most %d are allowed", writes, MaxBatch))
+	case bytes > MaxBatchBytes:
+		return tooLarge("batch", bytes, MaxBatchBytes)
 	}
 	return nil
 }

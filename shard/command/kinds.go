@@ -1,0 +1,104 @@
+package command
+
+import (
+	"math"
+
+	"github.com/miruvor/miruvor/internal/level"
+)
+
+// Kind is what a command does.
+type Kind uint8
+
+const (
+	// Put stores Value under Key.
+	Put Kind = iota + 1
+	// Delete removes Key.
+	Delete
+	// Increment adds Number to the decimal integer under Key; an absent key
+	// counts as 0.
+	Increment
+	// RaiseFence lets no order stand that was given under a lesser Fence. It
+	// has no key.
+	RaiseFence
+	// IncrementFloat adds the decimal number in Value; an absent key counts as 0.
+	IncrementFloat
+	// Append adds Value behind what Key holds.
+	Append
+	// SetRange puts Value into what Key holds, at Number.
+	SetRange
+	// Expire gives what Key holds another Expiry, if When allows.
+	Expire
+	// Batch does Writes in their order: with Atomic all of them or none.
+	Batch
+	// DeleteRange removes the first Number keys from Key on, below Value. Either
+	// bound is open if it is empty.
+	DeleteRange
+	// Reap removes what Key holds, if it has expired and is of the version of
+	// the Condition: what a leader found in the index of expiries.
+	Reap
+	// Tick does nothing: the entry is there for its time.
+	Tick
+	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
+	RaiseLevel
+)
+
+// kinds defines each Kind for the codec, validation, feature levels and routers.
+var kinds = [math.MaxUint8 + 1]struct {
+	level    level.Level // that introduced the kind; zero if there is no such kind
+	name     string      // see Kind.Name
+	operands operands
+	rewrites bool // may store the whole old value again
+	// perByte is set if Number is a position in the value: positions per byte.
+	perByte int64
+}{
+	Put:            {level: level.First, name: "put", operands: valueOnly},
+	Delete:         {level: level.First, name: "delete"},
+	Increment:      {level: level.First, name: "increment", operands: signedNumber},
+	RaiseFence:     {level: level.First, operands: fenceOnly},
+	IncrementFloat: {level: level.First, name: "increment_float", operands: valueOnly},
+	Append:         {level: level.First, name: "append", operands: valueOnly, rewrites: true},
+	SetRange:       {level: level.First, name: "set_range", operands: numberAndValue, rewrites: true, perByte: 1},
+	Expire:         {level: level.First, name: "expire", operands: whenOnly, rewrites: true},
+	Batch:          {level: level.First, operands: writesOnly, rewrites: true},
+	DeleteRange:    {level: level.First, operands: numberAndValue},
+	Reap:           {level: level.First},
+	Tick:           {level: level.First},
+	RaiseLevel:     {level: level.Replicated, operands: signedNumber},
+}
+
+// operands selects the fields that follow the key in an entry; zero means none.
+type operands uint8
+
+const (
+	valueOnly operands = iota + 1
+	signedNumber
+	numberAndValue
+	whenOnly
+	fenceOnly
+	writesOnly
+)
+
+// Name labels a client's write of one key in metrics and logs. Other kinds have none.
+func (k Kind) Name() string { return kinds[k].name }
+
+// Names lists every Name.
+func Names() (names []string) {
+	for k := range kinds {
+		if name := kinds[k].name; name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Level is the feature level that introduced the kind, or zero if it is unknown.
+func (k Kind) Level() level.Level { return kinds[k].level }
+
+// Offset is the byte at which a command with this Number writes; zero if its
+// Number is not a position.
+func (k Kind) Offset(number int64) int64 {
+	if perByte := kinds[k].perByte; perByte > 0 {
+		return number / perByte
+	}
+	return 0
+}

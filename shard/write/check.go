@@ -1,0 +1,67 @@
+package write
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// Check refuses a write that is incomplete or exceeds a limit. The limits are
+// those of Command.Validate, which stores run too.
+func (w *Write) Check() *kvpb.ErrorDetail {
+	if w.Op == 0 {
+		return invalid("it has no operation that this router knows")
+	}
+	var c command.Command
+	w.fill(&c)
+	timed := c.Expiry.Lifetime == command.For || c.Expiry.Lifetime == command.Until
+	compares := c.Condition.Guard == command.IfVersion || c.Condition.Guard == command.IfValue
+	switch err := c.Validate(); {
+	case err != nil:
+		return Refusal(err)
+	case w.Op == command.Expire && w.Expiry.GetIs() == nil:
+		return invalid("the expiry is missing: give ttl_ms, at_ms or never")
+	case w.Expiry != nil && !timed && !w.Expiry.GetKeep() && !w.Expiry.GetNever():
+		return invalid("the expiry is empty: give ttl_ms from 1, at_ms, keep=true or never=true, or leave it out")
+	case w.Condition != nil && !compares && !w.Condition.GetAbsent() && !w.Condition.GetPresent():
+		return invalid("the condition is empty: give absent=true, present=true, a version or a value, or leave it out")
+	}
+	return nil
+}
+
+// CheckBatch checks a batch as a whole, before it is split by shard.
+func CheckBatch(r *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
+	if err := command.CheckBatch(len(r.GetWrites()), r.SizeVT()); err != nil {
+		return Refusal(err)
+	}
+	var offsets int64
+	for i, item := range r.Writes {
+		w := Of(item)
+		if d := w.Check(); d != nil {
+			d.Message = fmt.Sprintf("write %d of the batch: %s", i, d.Message)
+			return d
+		}
+		offsets += w.Op.Offset(w.Number)
+	}
+	if offsets > command.MaxMade {
+		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the offsets of the batch add up to %d bytes, at most %d are allowed", offsets, command.MaxMade)
+	}
+	return nil
+}
+
+// Refusal converts an error of package command's checks for clients; nil stays nil.
+func Refusal(err error) *kvpb.ErrorDetail {
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, new(command.TooLargeError)):
+		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "%v", err)
+	}
+	return invalid(err.Error())
+}
+
+func invalid(text string) *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", text)
+}

@@ -1,0 +1,95 @@
+// Package write gives every write of one key the same shape: a Write and its
+// Result. Routers and stores read and build kvpb's write messages through it, so
+// they need no code per operation. It has no state.
+//
+// Each operation has exactly one encoding. The seven of feature level 1 use their
+// own public messages, which stores of every release accept (messages.go); all
+// later ones use kvpb.GenericWrite. A router therefore needs no negotiation, and
+// forwards a client's message without copying it.
+//
+// To add an operation, define it in shard/command/kinds.go, apply it in
+// shard/apply.go, and build its Write in a listener. This package does not change.
+package write
+
+import (
+	"math"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// Write is one operation on one key. It shares memory with its message.
+type Write struct {
+	// Op defines the meaning of Value and Number. Zero means no write.
+	Op             command.Kind
+	ReturnPrevious bool
+	When           kvpb.ExpireWhen // Expire only
+	Key            []byte
+	Value          []byte
+	Number         int64
+	Condition      *kvpb.Condition
+	Expiry         *kvpb.Expiry
+	source         any // the message that Of read
+}
+
+// Result is the outcome of a Write that was not refused; see shard.Outcome. The
+// messages of level 1 carry only the fields that their operation defines.
+type Result struct {
+	Op       command.Kind
+	Applied  bool
+	Existed  bool
+	Version  uint64
+	ExpiryMs uint64
+	Previous *kvpb.Record
+	Number   int64
+	Text     string
+	source   any // the message that ResultOf read
+}
+
+// CommandOf returns the log command of a request, without its session. It
+// reports false for a read, and for an operation that this build does not know.
+func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
+	switch call := r.Call.(type) {
+	case *kvpb.Request_DeletePage:
+		page := call.DeletePage
+		return command.Command{Kind: command.DeleteRange, Key: page.Start, Value: page.End, Number: int64(page.Limit)}, true
+	case *kvpb.Request_BatchWrite:
+		batch := call.BatchWrite
+		c = command.Command{Kind: command.Batch, Atomic: batch.Atomic, Writes: make([]command.Command, len(batch.Writes))}
+		for i, item := range batch.Writes {
+			w := Of(item)
+			if w.Op == 0 {
+				return c, false
+			}
+			w.fill(&c.Writes[i])
+		}
+		return c, true
+	}
+	w := Of(r)
+	w.fill(&c)
+	return c, w.Op != 0
+}
+
+// fill sets the fields of a zero command.
+func (w *Write) fill(c *command.Command) {
+	c.Kind, c.Key, c.Value, c.Number = w.Op, w.Key, w.Value, w.Number
+	c.ReturnPrevious, c.When = w.ReturnPrevious, command.When(min(uint32(w.When), math.MaxUint8))
+	switch is := w.Condition.GetIs().(type) {
+	case *kvpb.Condition_Absent:
+		c.Condition.Guard = command.IfAbsent
+	case *kvpb.Condition_Present:
+		c.Condition.Guard = command.IfPresent
+	case *kvpb.Condition_Version:
+		c.Condition = command.Condition{Guard: command.IfVersion, Version: is.Version}
+	case *kvpb.Condition_Value:
+		c.Condition = command.Condition{Guard: command.IfValue, Value: is.Value}
+	}
+	switch is := w.Expiry.GetIs().(type) {
+	case *kvpb.Expiry_TtlMs:
+		c.Expiry = command.Expiry{Lifetime: command.For, Ms: is.TtlMs}
+	case *kvpb.Expiry_AtMs:
+		c.Expiry = command.Expiry{Lifetime: command.Until, Ms: is.AtMs}
+	case *kvpb.Expiry_Keep:
+		c.Expiry.Lifetime = command.AsBefore
+	}
+}
