@@ -168,11 +168,29 @@ func (m *Machine) next(c *command.Command, before *Record) (Record, Outcome) {
 		}
 		next.Value, out.Refusal = overwrite(next.Value, int(c.Number), c.Value)
 		out.Number = int64(len(next.Value))
+	case command.SetBit:
+		next.Value, out.Number, out.Refusal = setBit(next.Value, c.Number, string(c.Value) == "1")
 	}
 	if out.Refusal != 0 {
 		return next, Outcome{Refusal: out.Refusal}
 	}
 	return next, out
+}
+
+// setBit returns a copy of value with one bit set or cleared, and the old bit.
+func setBit(value []byte, offset int64, set bool) (next []byte, old int64, refusal Refusal) {
+	at, shift := int(offset/8), 7-offset%8
+	var b byte
+	if at < len(value) {
+		b = value[at]
+	}
+	old = int64(b >> shift & 1)
+	b &^= 1 << shift
+	if set {
+		b |= 1 << shift
+	}
+	next, refusal = overwrite(value, at, []byte{b})
+	return next, old, refusal
 }
 
 // untouched is the outcome of a write of nothing.

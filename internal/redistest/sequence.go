@@ -67,6 +67,10 @@ var makers = []maker{
 		return []string{one(r, []string{"getrange", "substr"}), readKey(r), one(r, integers), one(r, integers)}
 	}},
 	{3, func(r *rand.Rand) []string { return []string{"setrange", key(r), offset(r), one(r, values)} }},
+	{4, func(r *rand.Rand) []string {
+		return []string{"setbit", key(r), bitOffset(r), one(r, []string{"0", "0", "1", "1", "1", "2", "-1", "01", ""})}
+	}},
+	{3, func(r *rand.Rand) []string { return []string{"getbit", readKey(r), bitOffset(r)} }},
 	{6, expire},
 	{2, func(r *rand.Rand) []string { return []string{"persist", readKey(r)} }},
 	{3, func(r *rand.Rand) []string { return []string{one(r, []string{"ttl", "pttl"}), readKey(r)} }},
@@ -162,6 +166,10 @@ func tagged(r *rand.Rand) string { return one(r, taggedKeys) }
 // offset stays within what Redis and a limit of 4 MiB both allow, or both not.
 func offset(r *rand.Rand) string {
 	return one(r, []string{"0", "1", "5", "100", "3000", "-1", "536870912", "9223372036854775807", "abc", ""})
+}
+
+func bitOffset(r *rand.Rand) string {
+	return one(r, []string{"0", "1", "2", "3", "6", "7", "8", "10", "15", "100", "20000", "-1", "4294967296", "#1", ""})
 }
 
 func expire(r *rand.Rand) []string {

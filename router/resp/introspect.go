@@ -109,7 +109,7 @@ func (c *command) aclCategories() []string {
 		has = append(has, "slow")
 	}
 	var sorted []string
-	for _, category := range []string{"keyspace", "read", "write", "string", "admin", "fast", "slow", "dangerous", "connection", "transaction"} {
+	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "admin", "fast", "slow", "dangerous", "connection", "transaction"} {
 		if slices.Contains(has, category) {
 			sorted = append(sorted, "@"+category)
 		}

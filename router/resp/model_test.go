@@ -135,6 +135,8 @@ func (m *model) apply(r *kvpb.Request) *kvpb.Response {
 		copy(value[call.SetRange.Offset:], call.SetRange.Value)
 		m.set(string(call.SetRange.Key), value, old.expiry)
 		return &kvpb.Response{Answer: &kvpb.Response_SetRange{SetRange: &kvpb.SetRangeResponse{Length: uint64(len(value))}}}
+	case *kvpb.Request_Generic:
+		return m.setBit(call.Generic)
 	case *kvpb.Request_Expire:
 		return m.expire(call.Expire)
 	case *kvpb.Request_BatchWrite:
@@ -175,6 +177,16 @@ func (m *model) put(r *kvpb.PutRequest) *kvpb.PutResponse {
 		m.set(string(r.Key), r.Value, until(r.Expiry, old.expiry))
 	}
 	return a
+}
+
+func (m *model) setBit(r *kvpb.GenericWrite) *kvpb.Response {
+	old, _ := m.get(string(r.Key))
+	value := make([]byte, max(len(old.value), int(r.Number/8)+1))
+	copy(value, old.value)
+	bits, at := new(big.Int).SetBytes(value), 8*len(value)-1-int(r.Number)
+	result := &kvpb.GenericResult{Op: r.Op, Applied: true, Number: int64(bits.Bit(at))}
+	m.set(string(r.Key), bits.SetBit(bits, at, uint(r.Value[0]-'0')).FillBytes(value), old.expiry)
+	return &kvpb.Response{Answer: &kvpb.Response_Generic{Generic: result}}
 }
 
 func until(e *kvpb.Expiry, old uint64) uint64 {

@@ -51,7 +51,7 @@ type table struct {
 func newTable() table {
 	t := table{byName: map[string]*command{}}
 	for _, group := range [][]command{
-		stringCommands(), numberCommands(), expiryCommands(), keyCommands(),
+		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(),
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 	} {
 		for i := range group {

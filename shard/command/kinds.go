@@ -40,6 +40,10 @@ const (
 	Tick
 	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
 	RaiseLevel
+	// SetBit sets bit Number of the key's value if Value is "1", and clears it
+	// otherwise. Bit 0 is the highest of the first byte; a short value grows with
+	// zeros. The outcome's Number is the old bit.
+	SetBit
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -64,6 +68,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Reap:           {level: level.First},
 	Tick:           {level: level.First},
 	RaiseLevel:     {level: level.Replicated, operands: signedNumber},
+	SetBit:         {level: level.Replicated, name: "set_bit", operands: numberAndValue, rewrites: true, perByte: 8},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.

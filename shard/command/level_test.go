@@ -69,3 +69,20 @@ func TestRaiseLevelIsValidOnlyAloneInABoundaryEntryOfItsLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestSetBitNeedsTheSecondLevel(t *testing.T) {
+	bit := Command{Kind: SetBit, Key: []byte("k"), Number: 8*MaxValue - 1, Value: []byte("1")}
+	for _, c := range []Command{bit, {Kind: Batch, Writes: []Command{bit}}} {
+		if _, _, err := decode(encode(Header{Level: level.First}, []Command{c})); !errors.Is(err, ErrMalformed) {
+			t.Errorf("kind %d at level 1: %v", c.Kind, err)
+		}
+		if _, got, err := decode(encode(Header{Level: level.Replicated}, []Command{c})); err != nil || got[0].Reach() != MaxValue {
+			t.Errorf("at level 2: %+v, %v", got, err)
+		}
+	}
+	for _, bit.Number = range []int64{-1, 8 * MaxValue} {
+		if bit.Validate() == nil {
+			t.Errorf("bit %d is accepted", bit.Number)
+		}
+	}
+}

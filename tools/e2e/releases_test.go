@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/redistest"
 )
 
 // upgradeOrders lists every order of a placement driver (p), a router (r) and
@@ -69,6 +71,9 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	t.Parallel()
 	u := foundWithOldRelease(plan(t, 3, 3))
 	u.ctl("halt") // only this test moves replicas
+	u.replace(u.newBin, u.router)
+	againstOldStores := u.setBits()
+	u.replace(u.oldBin, u.router)
 	u.join()
 	fourth := u.stores[3]
 	u.awaitReplicated()
@@ -91,8 +96,13 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	u.replace(u.oldBin, u.router)
 	u.expectRaiseBlockedBy("router")
 	u.replace(u.newBin, u.router)
+	if before.Level == 1 {
+		says(t, againstOldStores, "-ERR this store does not know the call; upgrade it", "\r\nac\r\n")
+		says(t, u.setBits(), "-ERR the request needs feature level 2", "is at level 1", "\r\nac\r\n")
+	}
 	u.show("cluster", "level")
 	u.raiseFeatureLevel()
+	says(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
 	u.show("cluster", "level")
 	if after := u.featureLevel(); after.CanRollBack {
 		t.Errorf("a way back is reported after the raise: %+v", after)
@@ -198,6 +208,20 @@ func (u *upgrade) moveToFourthStore(id uint64) {
 	u.nothingLeftBehind()
 	u.expectSamples(u.want)
 	u.exercise()
+}
+
+// setBits pipelines SETBIT, which needs level 2, between writes of level 1, and
+// returns all answers. The value ends as "bc", or as "ac" if SETBIT is refused.
+func (u *upgrade) setBits() (answers string) {
+	u.t.Helper()
+	conn := redistest.Dial(u.t, u.router.redis)
+	defer conn.Close()
+	commands := []string{"set bits a", "setbit bits 6 1", "setbit bits 7 0", "append bits c", "setbit bits 1 1", "getdel bits"}
+	conn.Send(strings.Join(commands, "\r\n") + "\r\n")
+	for range commands {
+		answers += conn.Answer()
+	}
+	return answers
 }
 
 func (u *upgrade) expectRaiseBlockedBy(name string) {
