@@ -11,7 +11,7 @@ import (
 // The page for people lists what is planted, no more and no less, and names the
 // test where one is owed.
 func TestThePageListsEveryMutant(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/testing.md")
+	page, err := os.ReadFile("../mutants/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
