@@ -164,7 +164,7 @@ scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, 
 
 two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) under load, in every order, and back.
 	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
-		$(GOTEST) -count=1 -v -parallel 2 -timeout 1h -run '$(UPGRADES)' ./tools/e2e
+		$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e
 
 two-releases-short: ## The same in two of the orders; skipped if the checkout lacks BEFORE.
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then $(MAKE) two-releases UPGRADES='TwoReleases/(123pr|rp123)'; \

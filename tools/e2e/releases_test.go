@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -27,6 +28,7 @@ func upgradeOrders() (orders []string) {
 // process, and taken back in the same order. The orders take turns in where the
 // Raft log is kept, and in whether stores are stopped or killed.
 func TestTwoReleasesInEveryOrder(t *testing.T) {
+	t.Parallel()
 	for i, order := range upgradeOrders() {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
@@ -61,7 +63,13 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 			u.replace(filepath.Dir(leads.spec.Path), leads)
 			u.exercise()
 		}
+		if release == u.newBin {
+			u.ctl("config", "set", "store.down-after", "47m")
+			u.ctl("config", "set", "level.raise-after", "2h")
+		}
 	}
+	// A setting that the old release does not know must not reset the others.
+	says(t, u.oldCtl("config", "get", "store.down-after"), "47m")
 	u.finish()
 }
 
@@ -109,15 +117,17 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	}
 	u.exercise()
 
-	for _, p := range []*process{u.stores[2], u.pd} {
-		terminateAll(p)
-		u.expectTooOld(p)
-		u.startFrom(u.newBin, p)
-	}
-	u.expectTooOld(u.another(t, filepath.Join(t.TempDir(), "empty")))
+	terminateAll(u.stores[2])
+	u.expectTooOld(u.stores[2])
+	u.startFrom(u.newBin, u.stores[2])
+	empty := u.another(t, filepath.Join(t.TempDir(), "empty"))
+	empty.spec.Args = append(empty.spec.Args, fewReplicas)
+	u.expectTooOld(empty)
+	u.expectOldDriverNotToLead()
 	u.exercise()
 	u.useOldTools()
 	u.finish()
+	u.restoreIntoOldRelease()
 }
 
 // upgrade is a cluster under verified load whose processes change their release.
@@ -247,6 +257,30 @@ func (u *upgrade) expectTooOld(p *process) {
 	}
 }
 
+// expectOldDriverNotToLead restarts the placement driver with the old release and
+// back. It keeps running, because its etcd member may be needed for a quorum.
+func (u *upgrade) expectOldDriverNotToLead() {
+	u.t.Helper()
+	terminateAll(u.pd)
+	u.pd.install(u.oldBin)
+	u.pd.spec.Log += ".old"
+	u.pd.start()
+	eventually(u.t, time.Minute, "the old placement driver to name the format", func() error {
+		for _, line := range readLines(u.t, u.pd.spec.Log) {
+			if !strings.Contains(line, "part=etcd") && (strings.Contains(line, "format ") || strings.Contains(line, "feature level")) {
+				u.t.Logf("%s says: %s", u.pd.spec.Name, line)
+				return nil
+			}
+		}
+		return errors.New("it is not in the log")
+	})
+	u.expectSamples(u.want)
+	if terms := u.pd.metric(u.t, "miruvor_pd_terms_total", ""); terms > 0 {
+		u.t.Errorf("safety violation: the old placement driver led %v times after the raise", terms)
+	}
+	u.replace(u.newBin, u.pd)
+}
+
 // useOldTools runs the old miructl against the new servers.
 func (u *upgrade) useOldTools() {
 	u.t.Helper()
@@ -262,11 +296,20 @@ func (u *upgrade) useOldTools() {
 	backup := filepath.Join(u.t.TempDir(), "backup")
 	u.oldCtl("backup", "create", backup)
 	u.ctl("backup", "ls", backup, "--verify")
+}
 
-	// After the raise, the way back is a backup restored into an old cluster.
-	backup = filepath.Join(u.t.TempDir(), "backup")
+// restoreIntoOldRelease takes the only way back after the raise.
+func (u *upgrade) restoreIntoOldRelease() {
+	u.t.Helper()
+	backup := filepath.Join(u.t.TempDir(), "backup")
 	u.ctl("backup", "create", backup)
-	u.oldCtl("backup", "ls", backup, "--verify")
+	old := plan(u.t, 1, 2, fewReplicas)
+	for _, p := range old.all() {
+		p.install(u.oldBin)
+	}
+	old.begin()
+	output(u.t, filepath.Join(u.oldBin, "miructl"), "backup", "restore", backup, "--endpoints", old.router.addr)
+	old.expectRestored(u.want)
 }
 
 func (u *upgrade) oldCtl(args ...string) string {

@@ -20,6 +20,7 @@ const fewReplicas = "--max-replicas=12"
 func TestEndToEndStoredDataOpens(t *testing.T) {
 	for _, dir := range storedBuilds(t) {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
+			t.Parallel()
 			_, raftLog, _ := strings.Cut(filepath.Base(dir), "-")
 			c := planWithLog(t, 4, raftLog)
 			output(t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
@@ -47,15 +48,22 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 	for _, dir := range storedBuilds(t) {
 		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
 		c.ctl("backup", "restore", filepath.Join(dir, "backup"))
-		want, got := storedRecords(t, dir), c.samples()
-		for key, f := range want {
-			f.Version = got[key].Version // a restore gives new versions
-			want[key] = f
-		}
-		if err := want.compare(got); err != nil {
-			t.Errorf("%s: %v", dir, err)
-		}
+		t.Log("restored", dir)
+		c.expectRestored(storedRecords(t, dir))
 		c.deleteSamples("")
+	}
+}
+
+// expectRestored compares values and expiries; a restore gives new versions.
+func (c *cluster) expectRestored(original contents) {
+	c.t.Helper()
+	want, got := contents{}, c.samples()
+	for key, f := range original {
+		f.Version = got[key].Version
+		want[key] = f
+	}
+	if err := want.compare(got); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
