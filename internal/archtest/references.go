@@ -8,12 +8,12 @@ import (
 	"strconv"
 )
 
-// Comments name the rules of recovery (R1, R29a) and the pitfalls of etcd-raft
+// Comments name the rules of recovery (R1, R29a, S1) and the pitfalls of etcd-raft
 // (P-4) by number. The numbers stand in docs/recovery.md, those of feature
 // levels (L1) in docs/levels.md.
 var (
-	reference = regexp.MustCompile(`\b([RL][1-9]\d?a?|P-[1-9]\d?)\b`)
-	ruleRow   = regexp.MustCompile(`(?m)^\| ([RL]\d[^|]*) \|`)
+	reference = regexp.MustCompile(`\b([RLS][1-9]\d?a?|P-[1-9]\d?)\b`)
+	ruleRow   = regexp.MustCompile(`(?m)^\| ([RLS]\d[^|]*) \|`)
 	pitfall   = regexp.MustCompile(`(?m)^- (P-\d+):`)
 	ruleRange = regexp.MustCompile(`R(\d+)-R(\d+)`)
 )

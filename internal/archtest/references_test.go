@@ -37,7 +37,7 @@ func TestRowsAndItemsOfThePageExplainTheirNumbers(t *testing.T) {
 
 func TestAPlantedReferenceToNothingIsFound(t *testing.T) {
 	rule := References(map[string]bool{"R1": true, "P-4": true})
-	for comment, want := range map[string]int{"R1 and P-4": 0, "R2": 1, "P-9 and R29a": 2} {
+	for comment, want := range map[string]int{"R1 and P-4": 0, "R2": 1, "S4": 1, "P-9 and R29a": 2} {
 		found := rule(plant(t, "pd/a_test.go", "package pd\n\n// F holds to "+comment+".\nfunc F() {}"))
 		if len(found) != want {
 			t.Errorf("%s: %v", comment, found)

@@ -97,7 +97,7 @@ func (v *View) findForeign(now time.Time) []Finding {
 }
 
 func (v *View) describeContact(c contact, members string) Finding {
-	const runbook = "docs/operations/lost-quorum.md"
+	const runbook = "docs/operations/placement-driver.md"
 	switch {
 	case c.driver != "":
 		return found("the placement driver at %s belongs to another cluster, %v, and is skipped by: %s", c.driver, c.cluster, members).

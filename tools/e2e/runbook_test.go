@@ -49,7 +49,7 @@ func TestEndToEndRunbookFlagsParse(t *testing.T) {
 func TestEndToEndRunbookCommandsStartAStoreBesideAnother(t *testing.T) {
 	c := found(t, 1, 1)
 	stores := 1
-	for _, command := range runbookCommands(t, "*-store.md") {
+	for _, command := range runbookCommands(t, "stores.md") {
 		flags, isStore := strings.CutPrefix(command, "miruvor-kvnode")
 		if !isStore {
 			continue
