@@ -67,26 +67,26 @@ var table = []Row{
 	{
 		Reason_REASON_UNSPECIFIED, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", ReadsOnly,
 		"The other side gave a reason that this build does not know.",
-		"Bring all processes to one version; until then read the key to see what holds.",
+		"Bring all processes to one version; until then read the key to check the outcome.",
 	},
 	{
 		Reason_REASON_NOT_LEADER, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "CLUSTERDOWN", RouterRetries,
-		"The store asked does not lead the shard; the detail may say who does.",
+		"The store does not lead the shard; the detail may name the leader.",
 		"None: an election takes about a second. If it lasts, see `miructl cluster status`.",
 	},
 	{
 		Reason_REASON_EPOCH_STALE, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "TRYAGAIN", RouterRetries,
-		"The router's idea of the shard's range or generation is older than the store's.",
+		"The router's routes are stale.",
 		"None: the router waits for newer routes. If it lasts, check that the router reaches a placement driver.",
 	},
 	{
 		Reason_REASON_BUSY, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusTooManyRequests, "TRYAGAIN", RouterRetries,
-		"A queue is full: of the router, of the store, or RocksDB stalls writes.",
-		"Send less at once, or add stores. The detail says after how long to try again.",
+		"A queue of the router or store is full, RocksDB stalls writes, or a disk is almost full.",
+		"Reduce the load or add stores. The detail says when to retry.",
 	},
 	{
 		Reason_REASON_NO_SHARD, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "CLUSTERDOWN", RouterRetries,
-		"The store asked does not host the shard, or no shard owns the key's hash.",
+		"The store does not host the shard, or no shard owns the key's hash.",
 		"None: replicas move. If it lasts, see `miructl shard get --key`.",
 	},
 	{
@@ -118,7 +118,7 @@ var table = []Row{
 	{
 		Reason_REASON_NO_QUORUM, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "CLUSTERDOWN", ClientRetries,
 		"The shard had no leader that could be reached within the deadline.",
-		"Start the stores that the message names; one more than half of a shard's replicas must run.",
+		"Start the stores that the message names; a majority of a shard's replicas must run.",
 	},
 	{
 		Reason_REASON_NOT_READY, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "LOADING", ClientRetries,
@@ -154,12 +154,12 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CLOCK_SKEW, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusServiceUnavailable, "TRYAGAIN", ClientRetries,
-		"The time stamped on the write is far from the store's; the detail says what the store's is.",
-		"None: who stamped it corrects itself. If it lasts, check the clocks of the machines.",
+		"The write's timestamp is far from the store's time, which the detail gives.",
+		"None: the sender corrects its timestamp. If it lasts, check the clocks of the machines.",
 	},
 	{
 		Reason_REASON_TOO_STALE, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "TRYAGAIN", RouterRetries,
-		"The replica asked has not heard of a write recently enough for the stale read.",
+		"The replica's state is older than the stale read allows.",
 		"None: the router asks the leader. If it lasts, allow a greater age.",
 	},
 	{
@@ -169,22 +169,22 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_DEADLINE_PASSED, Kind_KIND_UNKNOWN, codes.DeadlineExceeded, http.StatusGatewayTimeout, "UNKNOWN", ReadsOnly,
-		"The deadline passed while the write was under way.",
+		"The deadline passed while the write was in flight.",
 		"Read the key to see whether it was applied, or repeat it if applying it twice does no harm.",
 	},
 	{
 		Reason_REASON_CONNECTION_LOST, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", InSession,
-		"The connection broke while the write was under way.",
+		"The connection broke while the write was in flight.",
 		"Read the key to see whether it was applied, or repeat it if applying it twice does no harm.",
 	},
 	{
 		Reason_REASON_SESSION_EXPIRED, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", ReadsOnly,
-		"The write was sent again so late that the shard has forgotten whether it applied the first attempt. It did not apply this one. Whose clock lags may hear it of a first attempt, once.",
+		"The shard no longer has the result of the first attempt, and did not apply the retry. A client with a slow clock may get this once on a first attempt.",
 		"Read the key to see whether it was applied.",
 	},
 	{
 		Reason_REASON_FAULT, Kind_KIND_FAULT, codes.Internal, http.StatusInternalServerError, "ERR", ReadsOnly,
-		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect.",
+		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect. A read of a damaged block fails after three attempts, and the store keeps running.",
 		"Read the store's log, replace the disk if it is at fault; the other replicas serve meanwhile.",
 	},
 }

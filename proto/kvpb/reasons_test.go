@@ -98,34 +98,44 @@ func TestDocumentIsCurrent(t *testing.T) {
 	}
 }
 
+// retriedBy rewords two values that cannot change, because they are released API.
+func retriedBy(r kvpb.Row) string {
+	switch r.Retry {
+	case kvpb.RouterRetries, kvpb.ClientRetries, kvpb.InSession:
+		return string(r.Retry)
+	case kvpb.ReadsOnly:
+		return "reads: the router; writes: not retried"
+	default:
+		return "not retried: change the request"
+	}
+}
+
 func render() string {
 	var b strings.Builder
 	b.WriteString(`# Errors
 
 <!-- Made from proto/kvpb/reasons.go by "go generate ./proto/kvpb". Do not edit. -->
 
-Every failed call says which of three kinds it is, in the same words in gRPC (status details of type
+Every error has one of three kinds, which are the same in gRPC (status details of type
 ` + "`kvpb.ErrorDetail`" + `), HTTP and the Redis protocol:
 
-- **refused**: it surely had no effect.
-- **unknown**: it may or may not have had its effect. Nothing retries such a write blindly, for a second application
-  of the same write is not linearizable; in a session it may be sent again, and takes effect once. Reads have no effect and
-  are retried.
-- **fault**: the store is damaged and stops.
+- **refused**: the request had no effect.
+- **unknown**: the write may have taken effect. It is [retried](guarantees.md#retries) only in a session, where it takes effect once.
+- **fault**: the store is [damaged](storage.md#damaged-table-files).
 
-A condition that does not hold is an answer (` + "`applied=false`" + `), not an error.
+A failed condition is a result (` + "`applied=false`" + `), not an error.
 
-| reason | kind | gRPC | HTTP | Redis | who retries |
+| reason | kind | gRPC | HTTP | Redis | retried by |
 |---|---|---|---|---|---|
 `)
 	rows := kvpb.Rows()
 	slices.SortFunc(rows, func(a, b kvpb.Row) int { return int(a.Reason - b.Reason) })
 	for _, r := range rows {
-		fmt.Fprintf(&b, "| `%s` | %s | `%s` | %d | `-%s` | %s |\n", r.Name(), r.Kind.Word(), r.Code, r.HTTP, r.Redis, r.Retry)
+		fmt.Fprintf(&b, "| [`%s`](#%s) | %s | `%s` | %d | `-%s` | %s |\n", r.Name(), strings.ToLower(r.Name()), r.Kind.Word(), r.Code, r.HTTP, r.Redis, retriedBy(r))
 	}
-	b.WriteString("\n## What each means and what to do\n")
+	b.WriteString("\n## Causes and remedies\n")
 	for _, r := range rows {
-		fmt.Fprintf(&b, "\n**`%s`** %s\n%s\n", r.Name(), r.Meaning, r.Remedy)
+		fmt.Fprintf(&b, "\n### `%s`\n\n%s\n\nAction: %s\n", r.Name(), r.Meaning, r.Remedy)
 	}
 	return b.String()
 }
