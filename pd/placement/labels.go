@@ -21,17 +21,23 @@ func (r Rules) Unread(label string) string {
 	return fmt.Sprintf("no rule reads the label %s; placement.labels are %s", label, cmp.Or(strings.Join(r.Labels, ", "), "empty"))
 }
 
-// LabelFindings reports labels that no rule reads, and stores without a label
-// that other stores have or that placement.isolation requires.
+// LabelFindings reports misspelt placement labels, and stores without a label
+// that other stores have or that placement.isolation requires. Other labels
+// that no rule reads are informational, such as owner=team-a.
 func LabelFindings(p *cluster.Picture, r Rules) []cluster.Finding {
-	with, without := map[string][]ident.StoreID{}, map[string][]ident.StoreID{}
+	used := map[string]bool{}
+	misspelt, without := map[string][]ident.StoreID{}, map[string][]ident.StoreID{}
 	for i := range p.Stores {
 		s := &p.Stores[i]
 		if s.State == metapb.StoreState_STORE_STATE_REMOVED || s.Draining {
 			continue
 		}
 		for name := range s.Labels {
-			with[name] = append(with[name], s.ID)
+			used[name] = true
+			meant := func(label string) bool { return s.Labels[label] == "" && isTypo(name, label) }
+			if slices.ContainsFunc(r.Labels, meant) {
+				misspelt[name] = append(misspelt[name], s.ID)
+			}
 		}
 		for _, name := range r.Labels {
 			if s.Labels[name] == "" {
@@ -40,16 +46,16 @@ func LabelFindings(p *cluster.Picture, r Rules) []cluster.Finding {
 		}
 	}
 	var found []cluster.Finding
-	for _, name := range slices.Sorted(maps.Keys(with)) {
+	for _, name := range slices.Sorted(maps.Keys(misspelt)) {
 		if why := r.Unread(name); why != "" {
 			found = append(found, cluster.Finding{
-				What: fmt.Sprintf("%s a label without effect: %s", storesHave(with[name]), why),
-				Todo: fmt.Sprintf("remove it (`miructl store label %v %s=`), or add it to placement.labels", with[name][0], name),
+				What: fmt.Sprintf("%s a label without effect: %s", storesHave(misspelt[name]), why),
+				Todo: fmt.Sprintf("remove it (`miructl store label %v %s=`), or add it to placement.labels", misspelt[name][0], name),
 			})
 		}
 	}
 	for _, name := range r.Labels {
-		if ids := without[name]; len(ids) > 0 && (len(with[name]) > 0 || name == r.Isolation) {
+		if ids := without[name]; len(ids) > 0 && (used[name] || name == r.Isolation) {
 			found = append(found, cluster.Finding{
 				What: fmt.Sprintf("%s no label %s, so replicas of a shard may be in the same %s", storesHave(ids), name, name),
 				Todo: fmt.Sprintf("set it: `miructl store label %v %s=VALUE`", ids[0], name),
@@ -57,6 +63,23 @@ func LabelFindings(p *cluster.Picture, r Rules) []cluster.Finding {
 		}
 	}
 	return found
+}
+
+// isTypo reports whether a and b, ignoring case, differ by at most one added,
+// missing or wrong letter, or by one swap of neighbours. The first letters must
+// match: "cost" is not a typo of "host".
+func isTypo(a, b string) bool {
+	a, b = strings.ToLower(a), strings.ToLower(b)
+	start := 0
+	for start < min(len(a), len(b)) && a[start] == b[start] {
+		start++
+	}
+	a, b = a[start:], b[start:]
+	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
+		a, b = a[:len(a)-1], b[:len(b)-1]
+	}
+	swapped := len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
+	return start > 0 && (max(len(a), len(b)) <= 1 || swapped)
 }
 
 func storesHave(ids []ident.StoreID) string {
