@@ -1,11 +1,11 @@
 # Three storage nodes, a placement driver and a router on one machine. For more
 # than a trial, run each storage node on a machine of its own.
 #
-# The Raft logs lie in the host's /dev/shm, so that they outlive the containers:
+# The Raft logs are in the host's /dev/shm, so that they outlive the containers:
 # each store makes its directory there, /dev/shm/miruvor-7400/<cluster>/<store>.
 # Do not mount a directory of /dev/shm instead: it is gone after a reboot, and
-# Docker makes it anew for root alone. With miruvor-pd --raft-log=disk each log
-# lies beside its data.
+# Docker recreates it writable only by root. With miruvor-pd --raft-log=disk each log
+# is stored beside its data.
 
 version: "3.8"
 

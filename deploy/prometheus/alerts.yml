@@ -1,12 +1,18 @@
-# What a person should hear of. docs/operations/monitoring.md says what to do.
+# Alerts for a Miruvor cluster. docs/operations/monitoring.md has the remedies.
+#
+# Alert names never change, because routes and silences match them. Some alerts
+# have a clearer name in the label "alias": match either. A second rule with
+# that name would page twice for one cause.
 groups:
   - name: miruvor
     rules:
       - alert: MiruvorNeedsYou
         expr: (max(miruvor_pd_findings_action_required) or max(miruvor_pd_findings)) > 0 # older releases have only the second
         for: 1m
+        labels:
+          alias: MiruvorActionRequired
         annotations:
-          summary: "{{ $value }} findings: miructl cluster health names them"
+          summary: "{{ $value }} issues require action: run miructl cluster health"
       - alert: MiruvorShardsWithoutLeader
         expr: max(miruvor_pd_shards{which="all"}) - max(miruvor_pd_shards{which="with_leader"}) > 0
         for: 10s
@@ -16,10 +22,12 @@ groups:
         expr: (sum(miruvor_pd_leader) or vector(0)) < 1
         for: 1m
         annotations:
-          summary: "no placement driver leads: data is served, and nothing is repaired"
+          summary: "no placement driver leads: requests are served, but shards are not repaired"
       - alert: MiruvorProcessAway
         expr: up{job=~"miruvor-.*"} == 0
         for: 1m
+        labels:
+          alias: MiruvorInstanceDown
         annotations:
           summary: "{{ $labels.job }} {{ $labels.instance }} does not answer"
       - alert: MiruvorStoreProblem
@@ -36,9 +44,11 @@ groups:
         expr: abs(miruvor_store_clock_ahead_seconds) > 0.25
         for: 1m
         annotations:
-          summary: "the clock of {{ $labels.instance }} is off by {{ $value }} s; from 0.5 s on it leads only what nobody else can"
+          summary: "the clock of {{ $labels.instance }} is off by {{ $value }} s; from 0.5 s it leads only shards that no other store can lead"
       - alert: MiruvorRouterTurnsAway
         expr: sum by (instance, cause) (rate(miruvor_router_turned_away_total[1m])) > 1
         for: 2m
+        labels:
+          alias: MiruvorRouterOverloaded
         annotations:
           summary: "{{ $labels.instance }} answers BUSY {{ $value }} times a second: {{ $labels.cause }}"
