@@ -10,21 +10,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// admin answers those who steer placement. All of it is done by the keeper,
-// which owns what they steer.
+// admin serves the Placement API. Each call runs on the coordinator, which owns the state.
 type admin struct {
 	pdpb.UnimplementedPlacementServer
 	service *service
 }
 
-// do has the keeper of the present term do something. It is refused while
-// nothing is known yet.
-func (a *admin) do(ctx context.Context, what func(*keeper) error) error {
+// do runs a function on the coordinator of the current term. It fails before the first
+// picture.
+func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	t, err := a.service.leading()
 	if err != nil {
 		return err
 	}
-	err = t.ask(ctx, func(k *keeper) error {
+	err = t.runOnCoordinator(ctx, func(k *coordinator) error {
 		if k.placing.picture == nil {
 			return errNoPicture
 		}
@@ -40,7 +39,7 @@ func (a *admin) do(ctx context.Context, what func(*keeper) error) error {
 // ListSchedulers implements pdpb.PlacementServer.
 func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersRequest) (*pdpb.ListSchedulersResponse, error) {
 	resp := &pdpb.ListSchedulersResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		running := map[string]uint32{}
 		for _, op := range k.placing.controller.Running() {
 			running[op.By]++
@@ -53,7 +52,7 @@ func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersReques
 			resp.Schedulers = append(resp.Schedulers, listed)
 		}
 		if k.paused(everything) {
-			resp.Halted = "a person halted all schedulers; operators under way go on"
+			resp.Halted = "an administrator halted all schedulers; running operations continue"
 		} else {
 			resp.Halted = k.placing.picture.Obstacle
 		}
@@ -64,14 +63,14 @@ func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersReques
 
 // SteerScheduler implements pdpb.PlacementServer.
 func (a *admin) SteerScheduler(ctx context.Context, req *pdpb.SteerSchedulerRequest) (*pdpb.SteerSchedulerResponse, error) {
-	return &pdpb.SteerSchedulerResponse{}, a.do(ctx, func(k *keeper) error {
+	return &pdpb.SteerSchedulerResponse{}, a.do(ctx, func(k *coordinator) error {
 		name := req.Name
 		if name == "" {
 			name = everything
 		} else if !schedule.Known(name) {
 			return meta.Refuse("there is no scheduler %q", name)
 		}
-		return k.resteer(ctx, func(s *pdpb.Steering) error {
+		return k.updateSteering(ctx, func(s *pdpb.Steering) error {
 			if !req.Pause {
 				delete(s.Paused, name)
 				return nil
@@ -91,7 +90,7 @@ func (a *admin) SteerScheduler(ctx context.Context, req *pdpb.SteerSchedulerRequ
 // Why implements pdpb.PlacementServer.
 func (a *admin) Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error) {
 	resp := &pdpb.WhyResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		var note schedule.Note
 		ok := false
 		switch {

@@ -15,7 +15,7 @@ import (
 // ListOperators implements pdpb.PlacementServer.
 func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsRequest) (*pdpb.ListOperatorsResponse, error) {
 	resp := &pdpb.ListOperatorsResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		for _, op := range k.placing.controller.Running() {
 			resp.Running = append(resp.Running, k.described(op, k.placing.picture.Shard(op.Shard)))
 		}
@@ -34,8 +34,8 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 	return resp, err
 }
 
-// described is an operator as people see it. The shard is nil if it is history.
-func (k *keeper) described(op *operator.Operator, sh *cluster.ShardInfo) *pdpb.Operator {
+// described converts an operation for the API. The shard is nil if it has ended.
+func (k *coordinator) described(op *operator.Operator, sh *cluster.ShardInfo) *pdpb.Operator {
 	o := &pdpb.Operator{
 		Number: op.Number, Shard: uint64(op.Shard), By: op.By, Why: op.Why,
 		From: op.From.String(), To: op.To.String(),
@@ -65,25 +65,25 @@ func (k *keeper) described(op *operator.Operator, sh *cluster.ShardInfo) *pdpb.O
 	return o
 }
 
-// cancelled is the outcome of an operator that a person called off.
-const cancelled = "by a person"
+// cancelled is the reason recorded for `miructl op cancel`.
+const cancelled = "by an administrator"
 
-// CancelOperator implements pdpb.PlacementServer. The wish of a person goes with
-// its operator, and first: for its sake another operator would be begun.
+// CancelOperator implements pdpb.PlacementServer. It drops the admin request first, which
+// would otherwise start another operation.
 func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) (*pdpb.CancelOperatorResponse, error) {
-	return &pdpb.CancelOperatorResponse{}, a.do(ctx, func(k *keeper) error {
+	return &pdpb.CancelOperatorResponse{}, a.do(ctx, func(k *coordinator) error {
 		op, shard := k.placing.controller.On(ident.ShardID(req.Shard)), req.Shard
 		if req.Number != 0 {
 			running := k.placing.controller.Running()
 			i := slices.IndexFunc(running, func(op *operator.Operator) bool { return op.Number == req.Number })
 			if i < 0 && k.placing.controller.Cancelled(req.Number, cancelled) {
-				return nil // asked again, for the answer was lost
+				return nil // a retry after a lost response
 			} else if i < 0 {
-				return meta.Refuse("operator %d is not under way", req.Number)
+				return meta.Refuse("operation %d is not running", req.Number)
 			}
 			op, shard = running[i], uint64(running[i].Shard)
 		}
-		if err := k.dropWishes(ctx, shard); err != nil || op == nil {
+		if err := k.dropRequests(ctx, shard); err != nil || op == nil {
 			return err
 		}
 		r, err := k.placing.controller.Cancel(op.Number, cancelled, time.Now())

@@ -18,33 +18,33 @@ import (
 // ChangeShard implements pdpb.PlacementServer.
 func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
 	resp := &pdpb.ChangeShardResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		sh := k.placing.picture.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
 			return meta.Refuse("there is no shard %d", req.Shard)
 		}
-		if op := k.begun(req); op != nil {
+		if op := k.findByNonce(req); op != nil {
 			resp.Operator = k.described(op, sh)
 			return nil
 		}
 		if other := k.placing.controller.On(sh.ID); other != nil {
-			return meta.Refuse("operator %d of %s is under way for shard %v; wait for it, or `miructl op cancel %d`", other.Number, other.By, sh.ID, other.Number)
+			return meta.Refuse("operation %d of %s is running for shard %v; wait for it, or `miructl op cancel %d`", other.Number, other.By, sh.ID, other.Number)
 		}
 		wish := &pdpb.Wish{Shard: req.Shard, Action: req.Action, From: req.From, SinceMs: time.Now().UnixMilli(), Nonce: req.Nonce}
-		to, said, err := k.wantedLayout(sh, req, wish)
+		to, said, err := k.targetLayout(sh, req, wish)
 		if err != nil {
 			return err
 		}
-		op, err := operator.New(k.placing.picture, sh, to, "admin", "asked for by a person")
+		op, err := operator.New(k.placing.picture, sh, to, "admin", "requested by an administrator")
 		if err != nil {
 			return meta.Refuse("%v", err)
 		}
 		op.Urgent, op.Nonce = true, req.Nonce
 		resp.Statement = said
 		if len(op.Steps) == 0 {
-			resp.Statement = append(resp.Statement, "it is so already")
+			resp.Statement = append(resp.Statement, "nothing to change")
 		} else if !req.DryRun {
-			if err := k.begin(ctx, op, wish); err != nil {
+			if err := k.startRequest(ctx, op, wish); err != nil {
 				return err
 			}
 		}
@@ -54,9 +54,9 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 	return resp, err
 }
 
-// begun is the operator that the same request has begun already, if it was sent
-// again because the answer was lost. An earlier driver may have been asked.
-func (k *keeper) begun(req *pdpb.ChangeShardRequest) *operator.Operator {
+// findByNonce returns the operation that a retried request has already started, possibly under
+// an earlier leader.
+func (k *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operator.Operator {
 	if req.Nonce == 0 {
 		return nil
 	}
@@ -68,9 +68,9 @@ func (k *keeper) begun(req *pdpb.ChangeShardRequest) *operator.Operator {
 	return k.placing.controller.Asked(req.Nonce)
 }
 
-// wantedLayout is the layout that a person asks for, and what they should know.
-// It enters into the wish which store was chosen where the person left it open.
-func (k *keeper) wantedLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, wish *pdpb.Wish) (operator.Layout, []string, error) {
+// targetLayout returns the requested layout and warnings about it. If the request names no
+// target store, it records the chosen one.
+func (k *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, wish *pdpb.Wish) (operator.Layout, []string, error) {
 	scene := placement.NewScene(k.placing.picture, k.placing.rules)
 	k.placing.controller.Book(scene)
 	layout, from, to := operator.Of(sh), ident.StoreID(req.From), ident.StoreID(req.To)
@@ -100,17 +100,17 @@ func (k *keeper) wantedLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardReques
 	return layout, nil, meta.Refuse("this version does not know the action %v", req.Action)
 }
 
-// warn says that repair will undo what makes more or fewer voters than wanted.
-func (k *keeper) warn(voters int) []string {
+// warn says that repair will undo a change that misses the target number of voters.
+func (k *coordinator) warn(voters int) []string {
 	if wanted := k.placing.rules.Replicas; voters != wanted && !k.paused("repair") && !k.paused(everything) {
 		return []string{fmt.Sprintf("%s wanted, so the scheduler repair will undo this: "+
-			"pause it (miructl scheduler pause repair), or want more (miructl config set placement.replicas)",
+			"pause it (miructl scheduler pause repair), or change the target (miructl config set placement.replicas)",
 			plural.Choose(wanted, "replica is", "replicas are"))}
 	}
 	return nil
 }
 
-// chooseHost is the store asked for if nothing stands against it, or the best.
+// chooseHost checks the requested store, or picks the best one if none is named.
 func chooseHost(scene *placement.Scene, sh *cluster.ShardInfo, from, to ident.StoreID) (ident.StoreID, error) {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	for i := range sh.Peers {
@@ -157,20 +157,20 @@ func chooseLeader(scene *placement.Scene, sh *cluster.ShardInfo, to ident.StoreI
 func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	var in schedule.Input
 	var running []*operator.Operator
-	if err := a.do(ctx, func(k *keeper) (err error) {
+	if err := a.do(ctx, func(k *coordinator) (err error) {
 		in, running = k.input(), k.placing.controller.Running()
 		in.Paused = func(name string) bool { return name != "balance" && name != "leaders" }
 		if req.Supposed != nil {
-			in, err = k.supposing(req.Supposed)
+			in, err = k.inputWithSetting(req.Supposed)
 		}
 		if why := in.Picture.Obstacle; err == nil && why != "" { // nothing is planned, whatever would move
-			return meta.Refuse("what would move cannot be told yet: %s", why)
+			return meta.Refuse("no plan is available yet: %s", why)
 		}
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	// The picture is immutable, so the keeper need not wait for this.
+	// The picture is immutable, so the coordinator need not wait for this.
 	resp := &pdpb.PlanBalanceResponse{}
 	before := schedule.Accounts(in)
 	ops, after, cut := schedule.Forecast(in, running)

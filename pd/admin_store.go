@@ -21,8 +21,8 @@ import (
 // SteerStore implements pdpb.PlacementServer.
 func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	resp := &pdpb.SteerStoreResponse{}
-	err := a.do(ctx, func(k *keeper) (err error) {
-		k.repaint(time.Now()) // the store may have registered a moment ago
+	err := a.do(ctx, func(k *coordinator) (err error) {
+		k.updatePicture(time.Now()) // the store may have registered a moment ago
 		id := ident.StoreID(req.Store)
 		info := k.placing.picture.Store(id)
 		if info == nil {
@@ -52,7 +52,7 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 }
 
 // changeStore changes a store's record, in etcd and in the view.
-func (k *keeper) changeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) error {
+func (k *coordinator) changeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) error {
 	release, err := k.holdRegistry(ctx)
 	if err != nil {
 		return err
@@ -63,47 +63,46 @@ func (k *keeper) changeStore(ctx context.Context, id ident.StoreID, change func(
 		k.stale = true // its outcome may be unknown
 		return err
 	}
-	k.see(func(v *cluster.View) { v.PromiseStore(store.Store, uint64(store.Revision)) })
-	k.repaint(time.Now())
-	k.log.Info("a person changed a store", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
-	k.announce()
+	k.withView(func(v *cluster.View) { v.PromiseStore(store.Store, uint64(store.Revision)) })
+	k.updatePicture(time.Now())
+	k.log.Info("store updated by an administrator", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
+	k.notifyStreams()
 	return nil
 }
 
-func (k *keeper) drain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
+func (k *coordinator) drain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
 	if info.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return nil, nil, meta.Refuse("store %v was removed", info.ID)
 	}
 	if err := placement.CanDrain(k.placing.picture, k.placing.rules, info.ID); err != nil {
 		return nil, nil, meta.Refuse("%v", err)
 	}
-	left := k.left(info.ID)
+	left := k.drainProgress(info.ID)
 	notes := []string{
 		fmt.Sprintf("store %v is draining: %s, %s to move; it gets no new replicas", info.ID, plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft)),
-		fmt.Sprintf("`miructl op watch` shows how far it is; `miructl store undrain %v` calls it off", info.ID),
+		fmt.Sprintf("`miructl op watch` shows the progress; `miructl store undrain %v` cancels the drain", info.ID),
 	}
-	return notes, func(s *metapb.Store) error { return turn(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
+	return notes, func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
 }
 
 func undrain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
 	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)},
-		func(s *metapb.Store) error { return turn(s, metapb.StoreState_STORE_STATE_UP) }
+		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
-// turn changes the state of a store, unless it was removed. That the picture does
-// not show it as such proves nothing: the answer to that write may have been lost.
-func turn(s *metapb.Store, to metapb.StoreState) error {
+// setState changes the state of a store unless its record says removed. The picture may not
+// show a removal whose response was lost.
+func setState(s *metapb.Store, to metapb.StoreState) error {
 	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
-		return meta.Refuse("store %d was removed, for good", s.Id)
+		return meta.Refuse("store %d was removed permanently", s.Id)
 	}
 	s.State = to
 	return nil
 }
 
-// remove lets a store go for good that has nothing any more, or that will not
-// come back.
-func (k *keeper) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
-	left := k.left(info.ID)
+// remove permanently removes a store that is empty or will not return.
+func (k *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
+	left := k.drainProgress(info.ID)
 	if info.Connected() && info.Absent && !left.Empty {
 		return nil, nil, meta.Refuse("store %v has only just disconnected and may be restarting: try again in %v", info.ID, k.placing.rules.DisconnectedAfter)
 	}
@@ -112,20 +111,20 @@ func (k *keeper) remove(info *cluster.StoreInfo) ([]string, func(*metapb.Store) 
 	}
 	// A driver that has just taken over knows nothing of a store that runs.
 	if why := k.placing.picture.Obstacle; why != "" && !left.Empty {
-		return nil, nil, meta.Refuse("store %v may have replicas, and it cannot be told yet whether it runs and who needs them: %s", info.ID, why)
+		return nil, nil, meta.Refuse("store %v may have replicas, and it is not known yet whether it is running or they are needed: %s", info.ID, why)
 	}
 	for i := range k.placing.picture.Shards {
-		// Only a leader tells who the members are, and a driver that took over later
-		// has heard none: then every store that may have a voter counts.
+		// Only a shard's leader reports its members. Without such a report in this term, every allowed
+		// store counts.
 		sh := &k.placing.picture.Shards[i]
 		if sh.Generation == 0 {
-			continue // it was never formed, so nobody has anything of it
+			continue // never formed, so it has no data
 		}
 		if sh.Leader == 0 && (sh.Peer(info.ID) != nil || slices.Contains(sh.Hosts, info.ID)) {
 			return nil, nil, meta.Refuse("shard %v has no leader and may need what store %v has: bring it, or the others that it lacks, back first, or see `miructl shard recover`", sh.ID, info.ID)
 		}
 	}
-	says := []string{fmt.Sprintf("store %v is removed for good: its data directory is refused from now on", info.ID)}
+	says := []string{fmt.Sprintf("store %v is removed permanently: its data directory is refused from now on", info.ID)}
 	if left.ReplicasLeft > 0 {
 		says = append(says, fmt.Sprintf("its %s rebuilt elsewhere at once", plural.Choose(left.ReplicasLeft, "replica is", "replicas are")))
 	}
@@ -152,7 +151,7 @@ func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]s
 	return said, func(s *metapb.Store) error {
 		for name, value := range labels {
 			if name == "" || len(name) > 64 || len(value) > 256 {
-				return meta.Refuse("label %q=%q: a name of 1 to 64 bytes and a value of at most 256, please", name, value)
+				return meta.Refuse("label %q=%q: the name must have 1 to 64 bytes and the value at most 256", name, value)
 			}
 			if s.GivenLabels == nil {
 				s.GivenLabels = map[string]string{}
@@ -170,7 +169,7 @@ func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]s
 
 func weigh(info *cluster.StoreInfo, weight float64) ([]string, func(*metapb.Store) error, error) {
 	if !(weight >= 0 && weight <= 100) {
-		return nil, nil, meta.Refuse("weight %v: choose 0 (takes nothing) to 100", weight)
+		return nil, nil, meta.Refuse("weight %v: choose 0 (excludes the store) to 100", weight)
 	}
 	return []string{fmt.Sprintf("store %v carries %v times what a store of weight 1 does", info.ID, weight)}, func(s *metapb.Store) error {
 		s.Weight = &weight
@@ -178,13 +177,12 @@ func weigh(info *cluster.StoreInfo, weight float64) ([]string, func(*metapb.Stor
 	}, nil
 }
 
-// mayStop says whether a store can be stopped without a shard that stops with
-// it.
-func (k *keeper) mayStop(id ident.StoreID) string {
+// mayStop says whether all shards stay available if the store stops.
+func (k *coordinator) mayStop(id ident.StoreID) string {
 	var obstacle error
-	k.see(func(v *cluster.View) { obstacle = v.SafeToStop(id, time.Now()) })
+	k.withView(func(v *cluster.View) { obstacle = v.SafeToStop(id, time.Now()) })
 	if obstacle != nil {
 		return "it must not be stopped now: " + obstacle.Error()
 	}
-	return "it can be stopped now, and every shard goes on"
+	return "it can be stopped now, and every shard stays available"
 }

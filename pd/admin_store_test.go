@@ -14,7 +14,7 @@ import (
 
 // Store 3 does not answer. Who the members of a shard are its leader tells, so a
 // driver that took over after the leader died has not heard it.
-func TestAStoreThatSomebodyMayNeedIsNotRemoved(t *testing.T) {
+func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 	members := []cluster.PeerInfo{
 		{ID: ident.NewPeerID(1, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true},
 		{ID: ident.NewPeerID(2, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true},
@@ -30,11 +30,11 @@ func TestAStoreThatSomebodyMayNeedIsNotRemoved(t *testing.T) {
 		refusal  string
 	}{
 		"the others go on":                   {led, "", ""},
-		"nobody leads":                       {orphan, "", "shard 7 has no leader and may need"},
-		"nobody leads, and never did":        {unknown, "", "shard 7 has no leader and may need"},
+		"no leader":                          {orphan, "", "shard 7 has no leader and may need"},
+		"never had a leader":                 {unknown, "", "shard 7 has no leader and may need"},
 		"it may only not have been told yet": {led, "not all have reported", "not all have reported"},
 	} {
-		k := &keeper{placing: newPlacing()}
+		k := &coordinator{placing: newPlacing()}
 		k.placing.picture = cluster.NewPicture(cluster.Picture{
 			Obstacle: c.obstacle, Settled: c.obstacle == "",
 			Stores: []cluster.StoreInfo{{ID: 1}, {ID: 2}, {ID: 3, State: metapb.StoreState_STORE_STATE_DOWN}},
@@ -49,7 +49,7 @@ func TestAStoreThatSomebodyMayNeedIsNotRemoved(t *testing.T) {
 
 // The answer to its removal was lost, so the picture shows it as it was.
 func TestAStoreThatWasRemovedStaysSo(t *testing.T) {
-	k := &keeper{placing: newPlacing()}
+	k := &coordinator{placing: newPlacing()}
 	k.placing.picture = cluster.NewPicture(cluster.Picture{Settled: true, Stores: []cluster.StoreInfo{{ID: 1}}})
 	_, drain, err := k.drain(k.placing.picture.Store(1))
 	if err != nil {
@@ -87,8 +87,8 @@ func TestALabelThatIsTakenAwayIsGone(t *testing.T) {
 // Store 4 has left, was wanted again, and is to leave once more, while store 5
 // could not go all the time. What was ordered for store 4 meanwhile needs a fence
 // behind it.
-func TestWhoLeavesAgainLeavesBehindANewFence(t *testing.T) {
-	k := &keeper{term: &term{view: cluster.New(1, nil, 9, time.Now())}, placing: newPlacing()}
+func TestASecondRemovalGetsANewFence(t *testing.T) {
+	k := &coordinator{term: &term{view: cluster.New(1, nil, 9, time.Now())}, placing: newPlacing()}
 	fence := func(hosts ...ident.StoreID) uint64 {
 		t.Helper()
 		leader := ident.NewPeerID(1, 1, 1)
@@ -96,7 +96,7 @@ func TestWhoLeavesAgainLeavesBehindANewFence(t *testing.T) {
 			ID: 7, Generation: 1, Leader: leader, Hosts: hosts, Peers: []cluster.PeerInfo{{ID: leader, Role: metapb.PeerRole_PEER_ROLE_VOTER}},
 		}}})
 		orders := map[ident.StoreID][]*pdpb.Order{}
-		if err := k.bidFarewell(t.Context(), orders); err != nil || len(orders[1]) != 1 {
+		if err := k.advanceRemovals(t.Context(), orders); err != nil || len(orders[1]) != 1 {
 			t.Fatal(orders, err)
 		}
 		return orders[1][0].GetRaiseFence().Fence.Number

@@ -61,10 +61,10 @@ func TestThreeStoresBecomeACluster(t *testing.T) {
 	}
 }
 
-// A store that registered and is gone for good, be it that somebody began anew with
+// A store that registered and is gone for good, for instance after a restart with
 // another directory, has no part in the first shards: they would wait for it for
 // ever.
-func TestAStoreThatIsGoneKeepsNobodyFromACluster(t *testing.T) {
+func TestAGoneStoreDoesNotBlockBootstrap(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	_, stop := startStore(t, []string{p.Addr()}, "wrong")
 	c := open(t, p.Addr())

@@ -28,7 +28,7 @@ type Config struct {
 	// Addr is where stores, routers and tools call. Default 127.0.0.1:7510 for
 	// number 1, 7520 for number 2, and so on.
 	Addr string
-	// AdvertiseAddr is what others are told to call. Default Addr.
+	// AdvertiseAddr is the address that other processes connect to. Default Addr.
 	AdvertiseAddr string
 	// EtcdClientAddr, EtcdPeerAddr and MetricsAddr default to the three ports
 	// after Addr's.
@@ -37,31 +37,27 @@ type Config struct {
 	// name=host:port of their etcd peer addresses, separated by commas. Empty
 	// means one.
 	InitialCluster string
-	// Join are the etcd client addresses of drivers that run. With an empty
-	// directory the driver takes the place of the one of its name, which must be
-	// dead, or a new one. Later it counts no more.
+	// Join are the etcd client addresses of running drivers. The driver joins them, replacing a
+	// dead member of its name. Ignored unless the directory is empty.
 	Join []string
-	// Alone has the driver go on without the others, which are lost for good. It
-	// counts once, until a start without it.
+	// Alone removes all other drivers, which must be permanently lost. It applies once, until a
+	// start without it.
 	Alone bool
 	// EtcdEndpoints name an etcd that runs elsewhere, to be used instead of an
 	// embedded one.
 	EtcdEndpoints []string
 
-	// InitialStores is how many stores must run before the first shards are made,
-	// and Shards how many. Defaults 3 and 16. They count when the cluster is made;
-	// later the cluster's own settings do.
+	// InitialStores must run before the initial Shards are created. Defaults 3 and 16. Both are
+	// fixed at cluster creation.
 	InitialStores, Shards int
 
-	// RaftLog is where replicas keep their logs: memory or disk. Default
-	// memory. WALSync is when applied state outlives the machine: always,
-	// interval or never. Default interval, every WALSyncInterval, 200 ms. They
-	// count when the cluster is made, as InitialStores.
+	// RaftLog is where replicas keep their logs: memory (default) or disk. WALSync is when applied
+	// state is synced: always, never, or interval (default), which means every WALSyncInterval,
+	// 200 ms. All are fixed at cluster creation.
 	RaftLog, WALSync string
 	WALSyncInterval  time.Duration
 
-	// ReadsLease has leaders serve reads under leases. It counts when the
-	// cluster is made.
+	// ReadsLease enables lease reads. It is fixed at cluster creation.
 	ReadsLease bool
 
 	// LeaseTTL is how long the others wait before they replace a leader that
@@ -73,7 +69,7 @@ type Config struct {
 	// Log defaults to none.
 	Log *slog.Logger
 
-	// timing is that of the view; tests are in a hurry.
+	// timing lets tests shorten the view's timeouts.
 	timing cluster.Timing
 }
 
@@ -140,13 +136,13 @@ func (c Config) validate() error {
 		errs = append(errs, fmt.Errorf("lease of %v: etcd counts whole seconds, at least one", c.LeaseTTL))
 	}
 	if len(c.EtcdEndpoints) > 0 && c.InitialCluster != "" {
-		errs = append(errs, errors.New("--etcd-endpoints and --initial-cluster exclude each other: etcd runs elsewhere or in here"))
+		errs = append(errs, errors.New("--etcd-endpoints and --initial-cluster exclude each other: etcd is either external or embedded"))
 	}
 	if len(c.Join) > 0 && (c.InitialCluster != "" || len(c.EtcdEndpoints) > 0) {
 		errs = append(errs, errors.New("--join excludes --initial-cluster and --etcd-endpoints: the members are those of the cluster that it names"))
 	}
 	if c.Alone && (len(c.Join) > 0 || len(c.EtcdEndpoints) > 0) {
-		errs = append(errs, errors.New("--alone excludes --join and --etcd-endpoints: it goes on with the etcd inside, without the others"))
+		errs = append(errs, errors.New("--alone excludes --join and --etcd-endpoints: it makes the embedded etcd a cluster of one"))
 	}
 	return errors.Join(errs...)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// resteer changes what a person asked, in etcd and here.
-func (k *keeper) resteer(ctx context.Context, change func(*pdpb.Steering) error) error {
+// updateSteering changes the steering record, in etcd and in memory.
+func (k *coordinator) updateSteering(ctx context.Context, change func(*pdpb.Steering) error) error {
 	next := proto.CloneOf(k.placing.steering.Steering)
 	if err := change(next); err != nil {
 		return err
@@ -26,25 +26,25 @@ func (k *keeper) resteer(ctx context.Context, change func(*pdpb.Steering) error)
 		return err
 	}
 	k.steer(steered)
-	k.repaint(time.Now())
+	k.updatePicture(time.Now())
 	return nil
 }
 
 // noteDrains remembers how much each drained store had when that was first seen.
-func (k *keeper) noteDrains(now time.Time) {
+func (k *coordinator) noteDrains(now time.Time) {
 	for i := range k.placing.picture.Stores {
 		s := &k.placing.picture.Stores[i]
 		if _, known := k.placing.drains[s.ID]; known == s.Draining {
 			continue
 		}
 		if delete(k.placing.drains, s.ID); s.Draining {
-			k.placing.drains[s.ID] = drain{began: now, bytes: float64(k.left(s.ID).BytesLeft)}
+			k.placing.drains[s.ID] = drain{began: now, bytes: float64(k.drainProgress(s.ID).BytesLeft)}
 		}
 	}
 }
 
-// left is what a drained store still has.
-func (k *keeper) left(store ident.StoreID) *pdpb.Drain {
+// drainProgress returns what a draining store still holds.
+func (k *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 	d := &pdpb.Drain{Store: uint64(store), Empty: true}
 	for i := range k.placing.picture.Shards {
 		sh := &k.placing.picture.Shards[i]
@@ -52,7 +52,7 @@ func (k *keeper) left(store ident.StoreID) *pdpb.Drain {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
 		}
-		// Promised to a shard, it still counts when the shard is formed anew.
+		// An allowed store still counts in a recovery of the shard.
 		for _, host := range sh.Hosts {
 			d.Empty = d.Empty && host != store
 		}
@@ -65,17 +65,17 @@ func (k *keeper) left(store ident.StoreID) *pdpb.Drain {
 	return d
 }
 
-func (k *keeper) drained() []*pdpb.Drain {
+func (k *coordinator) drained() []*pdpb.Drain {
 	var all []*pdpb.Drain
 	for i := range k.placing.picture.Stores {
 		if s := &k.placing.picture.Stores[i]; s.Draining {
-			all = append(all, k.left(s.ID))
+			all = append(all, k.drainProgress(s.ID))
 		}
 	}
 	return all
 }
 
-func (k *keeper) drainFindings() []cluster.Finding {
+func (k *coordinator) drainFindings() []cluster.Finding {
 	var found []cluster.Finding
 	for _, d := range k.drained() {
 		if d.Empty {
@@ -88,8 +88,8 @@ func (k *keeper) drainFindings() []cluster.Finding {
 	return found
 }
 
-// steeringFindings remind of what a person stopped.
-func (k *keeper) steeringFindings(now time.Time) []cluster.Finding {
+// steeringFindings reports paused schedulers.
+func (k *coordinator) steeringFindings(now time.Time) []cluster.Finding {
 	var found []cluster.Finding
 	pauses := k.placing.steering.GetPaused()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
@@ -103,7 +103,7 @@ func (k *keeper) steeringFindings(now time.Time) []cluster.Finding {
 		if until := pauses[name]; until > 0 {
 			what += " for another " + time.UnixMilli(until).Sub(now).Round(time.Second).String()
 		}
-		found = append(found, cluster.Finding{What: what, Todo: "nothing is done for it meanwhile; `" + remedy + "` lets it go on"})
+		found = append(found, cluster.Finding{What: what, Todo: "resume scheduling with `" + remedy + "`"})
 	}
 	return found
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// What a cluster withstands is settled when it is made. Stores keep it on
-// their disks, so that they need no placement driver to keep it.
+// Durability is fixed at cluster creation. Stores persist the settings, so they can honour
+// them without a placement driver.
 
 const (
 	minSyncInterval = 10 * time.Millisecond

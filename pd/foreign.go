@@ -59,11 +59,11 @@ func (t *term) checkCaller(c client.Caller) error {
 	}
 	first := false
 	if c.Member != "" {
-		t.see(func(v *cluster.View) { first = v.NoteForeignMember(c.Member, c.Cluster, time.Now()) })
+		t.withView(func(v *cluster.View) { first = v.NoteForeignMember(c.Member, c.Cluster, time.Now()) })
 	}
 	if first {
 		t.log.Warn("refused a member of another cluster; see miructl cluster health", "member", c.Member, "its_cluster", c.Cluster, "cluster", t.cluster.ID)
-		t.routes.ring()
+		t.routes.notify()
 	}
 	return (&client.ForeignError{Driver: t.cluster.ID, Caller: c.Cluster}).Refusal()
 }
@@ -72,7 +72,7 @@ func (t *term) checkCaller(c client.Caller) error {
 // placement driver, instead of letting it wait here for shards that may never come.
 func (t *term) checkNotLost() error {
 	var lost bool
-	t.see(func(v *cluster.View) { lost = v.MayHaveLostData() })
+	t.withView(func(v *cluster.View) { lost = v.MayHaveLostData() })
 	if lost {
 		return status.Error(codes.Unavailable, "this placement driver has no shards and has probably lost its data directory: see miructl cluster health")
 	}

@@ -24,13 +24,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A driver that does not lead passes calls on to the one that does, so a client
-// that knows any of them and nothing of leaders is served. One that says that it
-// follows the leader by itself is told where it is instead: its streams shall
-// not hang on two drivers.
+// A follower forwards calls to the leader, so a client may call any driver. A client that
+// follows hints gets one instead, so that its streams depend on one driver only.
 
-// forwardedBy marks a call that was passed on. It is not passed on again, so two
-// drivers that take each other for the leader do not send it in circles.
+// forwardedBy marks a forwarded call. It is not forwarded again, which prevents a loop between
+// two drivers that take each other for the leader.
 const forwardedBy = "miruvor-forwarded-by"
 
 // forwarder passes calls on to the leader.
@@ -43,9 +41,8 @@ type forwarder struct {
 	conn *grpc.ClientConn
 }
 
-// turnTo says where the leader is. Calls to the former one end: it leads no
-// more, whether or not it knows.
-func (f *forwarder) turnTo(addr string) {
+// setLeader records the leader's address and ends calls to the former leader.
+func (f *forwarder) setLeader(addr string) {
 	if addr == f.server.Addr() {
 		addr = ""
 	}
@@ -80,8 +77,7 @@ func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// target is where a call is to be passed on to, nil if it is to be answered
-// here.
+// target returns where to forward a call, nil if it is served here.
 func (f *forwarder) target(ctx context.Context, method string) (context.Context, *grpc.ClientConn, error) {
 	if !needsLeader(method) || f.server.leading() != nil {
 		return ctx, nil, nil
@@ -153,9 +149,8 @@ func (f *forwarder) stream(srv any, in grpc.ServerStream, info *grpc.StreamServe
 	}
 }
 
-// pass hands on what the client says until it says no more. When the client has
-// gone, so shall the stream to the leader; when that has broken, its receiver
-// knows why.
+// pass forwards the client's messages. If the client fails, it ends the stream to the leader.
+// If that stream fails, its receiver reports the error.
 func pass(in grpc.ServerStream, out grpc.ClientStream, question func() proto.Message, cancel func()) {
 	for {
 		m := question()
@@ -173,8 +168,8 @@ func pass(in grpc.ServerStream, out grpc.ClientStream, question func() proto.Mes
 	}
 }
 
-// failure is what the caller is told of a call that the leader did not answer
-// well. That the connection was closed under it means that another one leads.
+// failure converts the error of a forwarded call. A closed connection means that the leader
+// has changed.
 func (f *forwarder) failure(ctx context.Context, err error) error {
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
 		return f.server.notLeader()
@@ -182,7 +177,7 @@ func (f *forwarder) failure(ctx context.Context, err error) error {
 	return err
 }
 
-// messages makes empty messages of those that a method takes and returns.
+// messages returns constructors for a method's request and response.
 func messages(method string) (question, answer func() proto.Message, err error) {
 	name := protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", "."))
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(name)

@@ -43,7 +43,7 @@ func startOn(t *testing.T, etcd *clientv3.Client, c Config) *process {
 	if c.Addr == "" {
 		c.Addr = "127.0.0.1:0"
 	}
-	// Who leads goes on leading though the machine stands still for a while. Only
+	// A leader keeps leading although the machine stalls for a while. Only
 	// where a driver dies without a word do others wait for its lease to end.
 	if !isMortal(etcd) && c.LeaseTTL == 0 {
 		c.LeaseTTL = 10 * time.Second
@@ -95,7 +95,7 @@ func run(t *testing.T, s *Server) *process {
 }
 
 // stop stops the driver as SIGTERM does, and holds it to its 5 s. They are counted
-// in steps: while the machine stands still none passes. It may be called again.
+// in steps: while the machine stalls none passes. It may be called again.
 func (p *process) stop(t *testing.T) {
 	t.Helper()
 	const step = 10 * time.Millisecond

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reviewTimeout bounds the wait for a keeper that is blocked on etcd. The status
+// reviewTimeout bounds the wait for a coordinator that is blocked on etcd. The status
 // then holds the findings of the last review.
 const reviewTimeout = 250 * time.Millisecond
 
@@ -19,12 +19,12 @@ const reviewTimeout = 250 * time.Millisecond
 func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()
-	_ = t.ask(ctx, func(k *keeper) error {
+	_ = t.runOnCoordinator(ctx, func(k *coordinator) error {
 		k.refresh()
 		return nil
 	})
 	var status *pdpb.ClusterStatusResponse
-	t.see(func(v *cluster.View) { status = v.Status(time.Now()) })
+	t.withView(func(v *cluster.View) { status = v.Status(time.Now()) })
 	if found := t.placementFindings.Load(); found != nil {
 		cluster.Tell(status, *found)
 	}
@@ -44,36 +44,36 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 }
 
 // refresh brings the picture and the findings up to date for a request. However
-// many requests come, this takes a tenth of the keeper's time at most.
-func (k *keeper) refresh() {
+// many requests come, this takes a tenth of the coordinator's time at most.
+func (k *coordinator) refresh() {
 	if p := k.placing.picture; p == nil || !p.Settled {
 		return // the first reports are arriving: a request would act on a part of them
 	}
 	if now := time.Now(); now.After(k.placing.nextRefresh) {
-		k.repaint(now)
+		k.updatePicture(now)
 		k.placing.nextRefresh = now.Add(10 * time.Since(now))
 	}
 }
 
-// repaint takes a new picture and reviews it. Every change that a user asks for
+// updatePicture takes a new picture and reviews it. Every change that a user asks for
 // ends with it, so that the next query shows the effect.
-func (k *keeper) repaint(now time.Time) {
+func (k *coordinator) updatePicture(now time.Time) {
 	if k.placing.picture == nil {
 		return // the records have not been read yet
 	}
-	k.see(func(v *cluster.View) { k.placing.picture = v.Picture(now) })
-	k.review(now)
+	k.withView(func(v *cluster.View) { k.placing.picture = v.Picture(now) })
+	k.updateFindings(now)
 }
 
-// review publishes what placement cannot repair by itself.
-func (k *keeper) review(now time.Time) {
+// updateFindings publishes what placement cannot repair by itself.
+func (k *coordinator) updateFindings(now time.Time) {
 	findings := slices.Concat(
 		k.steeringFindings(now),
 		schedule.Findings(k.input()),
 		k.settingFindings(),
 		placement.LabelFindings(k.placing.picture, k.placing.rules),
 		k.drainFindings(),
-		k.wishFindings(now),
+		k.requestFindings(now),
 	)
 	k.placementFindings.Store(&findings)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// beat is one heartbeat stream in a term. Its receiver hears reports, its
-// handler answers them; they meet in the view and in heard.
-type beat struct {
+// heartbeatStream is one store's stream in a term. One goroutine receives reports, another
+// responds; they share the view and heard.
+type heartbeatStream struct {
 	*term
 	stream  pdpb.PD_HeartbeatServer
 	session cluster.Session
@@ -34,14 +34,14 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	if err := t.checkStore(first.Identity); err != nil {
 		return err
 	}
-	b := &beat{term: t, stream: stream, heard: make(chan uint64, 1)}
-	t.see(func(v *cluster.View) { b.session, err = v.Connect(first.Identity) })
+	b := &heartbeatStream{term: t, stream: stream, heard: make(chan uint64, 1)}
+	t.withView(func(v *cluster.View) { b.session, err = v.Connect(first.Identity) })
 	if err != nil {
 		t.log.Warn("refused a heartbeat", "addr", first.GetIdentity().GetAddr(), "cause", err)
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	defer t.see(func(v *cluster.View) { v.Hangup(b.session) })
-	// Before the store tells anything to act on, it shall heed no earlier driver.
+	defer t.withView(func(v *cluster.View) { v.Hangup(b.session) })
+	// The store must ignore earlier drivers before it reports anything to act on.
 	if err := stream.Send(&pdpb.Orders{Term: t.won.Revision()}); err != nil {
 		return err
 	}
@@ -55,22 +55,22 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 
 // receive hears one report after another until the stream breaks or a report is
 // refused. It never returns nil.
-func (b *beat) receive() error {
+func (b *heartbeatStream) receive() error {
 	for {
 		report, err := b.stream.Recv()
 		if err != nil {
 			return err
 		}
-		if err := b.hear(report); err != nil {
+		if err := b.handleReport(report); err != nil {
 			return err
 		}
 	}
 }
 
-func (b *beat) hear(report *pdpb.StoreReport) (err error) {
+func (b *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 	var before, after *pdpb.RouteVersion
 	var due bool
-	b.see(func(v *cluster.View) {
+	b.withView(func(v *cluster.View) {
 		before = v.RouteVersion()
 		err = v.Hear(b.session, report, time.Now())
 		after, due = v.RouteVersion(), v.Stirs(b.session, time.Now())
@@ -80,10 +80,10 @@ func (b *beat) hear(report *pdpb.StoreReport) (err error) {
 	}
 	b.metrics.reports.Inc()
 	if before.Counter != after.Counter {
-		b.routes.ring()
+		b.routes.notify()
 	}
 	if due {
-		b.wakeKeeper()
+		b.wakeCoordinator()
 	}
 	select {
 	case <-b.heard:
@@ -93,9 +93,9 @@ func (b *beat) hear(report *pdpb.StoreReport) (err error) {
 	return nil
 }
 
-// answer sends orders, and the store list if the store's is old, after each
-// report and whenever promises change. It returns nil when the term is over.
-func (b *beat) answer(received <-chan error) error {
+// answer sends instructions, and the store list if it changed, after each report and whenever
+// records change. It returns nil when the term is over.
+func (b *heartbeatStream) answer(received <-chan error) error {
 	var known uint64
 	for {
 		changed := b.orders.listen()
@@ -121,9 +121,9 @@ func (b *beat) answer(received <-chan error) error {
 	}
 }
 
-func (b *beat) due(known uint64) *pdpb.Orders {
+func (b *heartbeatStream) due(known uint64) *pdpb.Orders {
 	orders := &pdpb.Orders{}
-	b.see(func(v *cluster.View) {
+	b.withView(func(v *cluster.View) {
 		orders.Term, orders.Orders = v.RouteVersion().Revision, v.Orders(b.session)
 		orders.Level = uint32(v.Level())
 		if version, stores := v.Stores(); version > known {

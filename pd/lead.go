@@ -17,10 +17,10 @@ func (s *Server) lead(ctx context.Context) error {
 	if !s.waitForMember(ctx) {
 		return nil
 	}
-	return s.again(ctx, "leadership", func(ctx context.Context) error {
+	return s.retryLoop(ctx, "leadership", func(ctx context.Context) error {
 		err := s.leadOnce(ctx)
 		if err != nil && !errors.Is(err, meta.ErrDeposed) {
-			s.hindrance.Store(&err)
+			s.campaignErr.Store(&err)
 		}
 		return err
 	})
@@ -47,19 +47,19 @@ func (s *Server) leadOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	k := &keeper{term: t, placing: newPlacing()}
-	if err := k.read(ctx); err != nil {
+	k := &coordinator{term: t, placing: newPlacing()}
+	if err := k.loadRecords(ctx); err != nil {
 		return err
 	}
-	// Only now, for nobody may take a view that knows no promises for the truth.
+	// Publish the term only after its view has loaded the records.
 	s.term.Store(t)
-	s.hindrance.Store(nil)
+	s.campaignErr.Store(nil)
 	defer s.term.Store(nil)
-	t.lookWhoLives(&s.electorate)
+	t.updateDrivers(&s.electorate)
 	s.metrics.terms.Inc()
 	t.log.Info("leads the cluster", "cluster", t.cluster.ID)
-	err = k.keep(ctx)
-	t.log.Info("leads no more", "cause", err)
+	err = k.run(ctx)
+	t.log.Info("lost leadership", "cause", err)
 	return err
 }
 
@@ -68,7 +68,7 @@ func (s *Server) follow(ctx context.Context) error {
 	if !s.waitForMember(ctx) {
 		return nil
 	}
-	return s.again(ctx, "election", func(ctx context.Context) error {
+	return s.retryLoop(ctx, "election", func(ctx context.Context) error {
 		return meta.Follow(ctx, s.etcd, s.publish)
 	})
 }
@@ -77,12 +77,12 @@ func (s *Server) publish(e meta.Electorate) {
 	if old := s.electorate.Swap(&e); old == nil || old.Leader != e.Leader {
 		s.log.Info("election", "leader", e.Leader.Name, "addr", e.Leader.Addr)
 	}
-	s.forward.turnTo(e.Leader.Addr)
+	s.forward.setLeader(e.Leader.Addr)
 	if t := s.term.Load(); t != nil {
 		if e.Ended(t.won.Revision()) {
 			t.end(meta.ErrDeposed)
 		}
-		t.lookWhoLives(&s.electorate)
+		t.updateDrivers(&s.electorate)
 	}
 }
 
@@ -100,9 +100,8 @@ func (s *Server) waitForMember(ctx context.Context) bool {
 	}
 }
 
-// again repeats what ends, with pauses while it fails at once, and logs each
-// new cause.
-func (s *Server) again(ctx context.Context, what string, do func(context.Context) error) error {
+// retryLoop reruns a function, backs off while it fails at once, and logs each new cause.
+func (s *Server) retryLoop(ctx context.Context, what string, do func(context.Context) error) error {
 	pause := &backoff.ExponentialBackOff{
 		InitialInterval:     50 * time.Millisecond,
 		RandomizationFactor: 0.5,

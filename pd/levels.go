@@ -13,7 +13,7 @@ import (
 
 // RaiseLevel implements pdpb.PlacementServer.
 func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdpb.RaiseLevelResponse, error) {
-	return &pdpb.RaiseLevelResponse{}, a.do(ctx, func(k *keeper) error {
+	return &pdpb.RaiseLevelResponse{}, a.do(ctx, func(k *coordinator) error {
 		var blockers []cluster.Finding
 		err := k.raiseLevel(ctx, func(v *cluster.View, now time.Time) (supported level.Level) {
 			supported, blockers = v.SupportedLevel(now)
@@ -33,14 +33,14 @@ func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdp
 // raiseLevel raises the cluster to the level that target chooses. It holds the
 // registry from the decision to the write, so no older store registers between
 // the two (L8).
-func (k *keeper) raiseLevel(ctx context.Context, target func(*cluster.View, time.Time) level.Level) error {
+func (k *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View, time.Time) level.Level) error {
 	release, err := k.holdRegistry(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
 	var from, to level.Level
-	k.see(func(v *cluster.View) { from, to = v.Level(), target(v, time.Now()) })
+	k.withView(func(v *cluster.View) { from, to = v.Level(), target(v, time.Now()) })
 	if to <= from {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (k *keeper) raiseLevel(ctx context.Context, target func(*cluster.View, time
 		k.stale = true // the outcome may be unknown
 		return err
 	}
-	k.see(func(v *cluster.View) { v.SetLevel(to) })
+	k.withView(func(v *cluster.View) { v.SetLevel(to) })
 	k.log.Info("raised the feature level; older releases can no longer join", "from", from, "to", to)
 	return nil
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// metrics counts what happens, and tells how the cluster is when asked. What
-// only a leader knows is absent from the others.
+// metrics holds the counters and collects cluster gauges, which only the leader exports.
 type metrics struct {
 	server *Server
 
@@ -35,23 +34,23 @@ func newMetrics(s *Server) *metrics {
 	m := &metrics{
 		server:  s,
 		terms:   counter("terms_total", "Terms of leadership won by this placement driver."),
-		reports: counter("reports_total", "Reports heard from stores."),
+		reports: counter("reports_total", "Reports received from stores."),
 		formed:  counter("formed_shards_total", "Shards whose first generation was formed."),
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
-			Help: "Shards formed anew, by what acknowledged writes may be missing: none or possible.",
+			Help: "Shards recovered, by loss of acknowledged writes: none or possible.",
 		}, []string{"loss"}),
 		orders: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_orders_total",
-			Help: "Orders sent to stores, repeated ones too.",
+			Help: "Instructions sent to stores, including repeats.",
 		}, []string{"step"}),
 		operators: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_operators_total",
-			Help: "Operators by scheduler and what became of them: begun, done, timed out, cancelled, given up.",
+			Help: "Operations by scheduler and event: begun, done, timed out, cancelled, given up.",
 		}, []string{"by", "outcome"}),
 		pass: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "miruvor_pd_pass_seconds", Help: "How long one look over all shards took.",
+			Name: "miruvor_pd_pass_seconds", Help: "Duration of a scheduling pass over all shards.",
 			Buckets: prometheus.ExponentialBuckets(1e-5, 4, 9),
 		}),
 		watchers: prometheus.NewGauge(prometheus.GaugeOpts{
@@ -62,8 +61,8 @@ func newMetrics(s *Server) *metrics {
 		stores:   desc("stores", "Stores by state.", "state"),
 		shards:   desc("shards", "Shards: all, with_leader, fully_replicated.", "which"),
 		routers:  desc("routers", "Attached routers."),
-		findings: desc("findings", "Findings that a person should read in the cluster's status."),
-		actions:  desc("findings_action_required", "Findings that require action or report an outage."),
+		findings: desc("findings", "Issues that cluster health reports."),
+		actions:  desc("findings_action_required", "Issues that require action or report an outage."),
 	}
 	// A counter that does not start at 0 shows no increase for its first event.
 	m.reformed.WithLabelValues("none")
@@ -93,7 +92,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	status := m.server.clusterStatus(t.ctx, t)
 	var stores []*pdpb.StoreStatus
-	t.see(func(v *cluster.View) { stores = v.StoreStatuses(time.Now()) })
+	t.withView(func(v *cluster.View) { stores = v.StoreStatuses(time.Now()) })
 	ch <- gauge(m.leader, 1)
 	ch <- gauge(m.shards, int(status.ShardsTotal), "all")
 	ch <- gauge(m.shards, int(status.ShardsWithLeader), "with_leader")

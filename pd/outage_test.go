@@ -22,7 +22,7 @@ var hurried = cluster.Timing{Disconnected: 800 * time.Millisecond, Leaderless: 3
 // on, for every n, with the write done or not done. The next one finishes what
 // it began: every shard is in its second generation, formed once, at the
 // greatest state.
-func TestFormingAnewSurvivesADeathAtEveryWrite(t *testing.T) {
+func TestRecoverySurvivesACrashAtEveryWrite(t *testing.T) {
 	for _, takesEffect := range []bool{false, true} {
 		for n, last := 1, false; !last; n++ {
 			name := fmt.Sprintf("write %d, takes effect %v", n, takesEffect)
@@ -64,7 +64,7 @@ func dieWhileForming(t *testing.T, n int, takesEffect bool) (over bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for t.Context().Err() == nil && formedAnew(t.Context(), c, shards) != nil {
+		for t.Context().Err() == nil && allRecovered(t.Context(), c, shards) != nil {
 			time.Sleep(5 * time.Millisecond) // until it is so, or the driver is dead
 		}
 	}()
@@ -77,7 +77,7 @@ func dieWhileForming(t *testing.T, n int, takesEffect bool) (over bool) {
 	doomed.stop(t)
 
 	startOn(t, member.Client(t), config)
-	waittest.UntilNil(t, "every shard is formed anew", func() error { return formedAnew(t.Context(), c, shards) })
+	waittest.UntilNil(t, "every shard is recovered", func() error { return allRecovered(t.Context(), c, shards) })
 	<-done
 	listed, err := c.ListShards(t.Context())
 	if err != nil {
@@ -93,7 +93,7 @@ func dieWhileForming(t *testing.T, n int, takesEffect bool) (over bool) {
 	return over
 }
 
-func formedAnew(ctx context.Context, c *client.Client, shards int) error {
+func allRecovered(ctx context.Context, c *client.Client, shards int) error {
 	listed, err := c.ListShards(ctx)
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (m *mortal) dieAt(n int) {
 	m.left = n
 }
 
-func TestAnOperatorRecoversAShardAndBansAStore(t *testing.T) {
+func TestAnAdministratorRecoversAShardAndBansAStore(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 1, timing: hurried})
 	var stores []*fakeStore
 	var stops []func()
@@ -152,9 +152,9 @@ func TestAnOperatorRecoversAShardAndBansAStore(t *testing.T) {
 		}
 		return nil
 	})
-	waittest.UntilNil(t, "the shard is formed of one store", func() error { return formedAnew(t.Context(), c, 1) })
+	waittest.UntilNil(t, "the shard is formed of one store", func() error { return allRecovered(t.Context(), c, 1) })
 	status, err := c.ClusterStatus(t.Context())
-	if err != nil || !strings.Contains(strings.Join(status.Findings, "\n"), "an operator formed the shard anew") {
+	if err != nil || !strings.Contains(strings.Join(status.Findings, "\n"), "an administrator forced the recovery") {
 		t.Errorf("status %v: %v", status, err)
 	}
 	if err := stores[1].live(t.Context()); err == nil || !strings.Contains(err.Error(), "was removed from the cluster") {

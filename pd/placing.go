@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// passInterval is how often all shards are looked at, stride how often
-	// operators under way are.
+	// passInterval is the time between scheduling passes, stride between checks of running
+	// operations.
 	passInterval = time.Second
 	stride       = 200 * time.Millisecond
 )
 
-// placing is what the keeper knows of where replicas should be.
+// placing is the coordinator's scheduling state.
 type placing struct {
 	controller *operator.Controller
-	// numbered is the greatest number that may be given to an operator.
+	// numbered is the highest number that may be given to an operation.
 	numbered uint64
 	steering meta.Steering
 	rules    placement.Rules
@@ -35,27 +35,27 @@ type placing struct {
 	ignored map[string]error
 	// picture is the latest.
 	picture *cluster.Picture
-	// looked is when the last look began, and cost how long it took: looking
-	// takes a tenth of the keeper's time at most.
+	// looked and cost are the start and duration of the last check. Checks take at most a tenth of
+	// the coordinator's time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
 	// nextRefresh is the earliest time at which a query takes a new picture.
 	nextRefresh time.Time
-	// farewells are the fences under which stores leave shards.
-	farewells map[ident.ShardID]farewell
+	// pendingRemovals are the fences under which stores leave shards.
+	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains is what each drained store had when its drain was first seen.
 	drains map[ident.StoreID]drain
 }
 
-// farewell is the fence behind which stores leave a shard. It was given after
-// the last operator that wanted any of them.
-type farewell struct {
+// pendingRemoval holds the fence under which stores leave a shard. It is later than the last
+// operation that added any of them.
+type pendingRemoval struct {
 	fence  *metapb.Fence
 	stores []ident.StoreID
 }
 
-// drain is how far a store was from empty, and when.
+// drain is how much a draining store held, and when.
 type drain struct {
 	began time.Time
 	bytes float64
@@ -63,24 +63,23 @@ type drain struct {
 
 func newPlacing() placing {
 	return placing{
-		controller: operator.NewController(),
-		rules:      placement.Rules{}.WithDefaults(),
-		farewells:  make(map[ident.ShardID]farewell),
-		drains:     make(map[ident.StoreID]drain),
+		controller:      operator.NewController(),
+		rules:           placement.Rules{}.WithDefaults(),
+		pendingRemovals: make(map[ident.ShardID]pendingRemoval),
+		drains:          make(map[ident.StoreID]drain),
 	}
 }
 
-// due reports whether something is under way that should be looked at again.
+// due reports whether running operations or removals need another check.
 func (p *placing) due(now time.Time) bool {
-	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.farewells) > 0)
+	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0)
 }
 
-// place moves on what is under way, and once a second looks whether more should
-// be.
-func (k *keeper) place(ctx context.Context, now time.Time) error {
+// place advances running operations and schedules new ones once a second.
+func (k *coordinator) place(ctx context.Context, now time.Time) error {
 	k.placing.looked = now
 	defer func() { k.placing.cost = time.Since(now) }()
-	k.see(func(v *cluster.View) { k.placing.picture = v.Picture(now) })
+	k.withView(func(v *cluster.View) { k.placing.picture = v.Picture(now) })
 	acts, ended := k.placing.controller.Advance(k.placing.picture)
 	for _, r := range ended {
 		k.logEnd(r)
@@ -89,12 +88,12 @@ func (k *keeper) place(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := k.bidFarewell(ctx, orders); err != nil {
+	if err := k.advanceRemovals(ctx, orders); err != nil {
 		return err
 	}
-	k.see(func(v *cluster.View) { v.Order(orders) })
+	k.withView(func(v *cluster.View) { v.Order(orders) })
 	if len(orders) > 0 {
-		k.orders.ring()
+		k.orders.notify()
 	}
 	if now.Sub(k.placing.passed) >= passInterval {
 		k.placing.passed = now
@@ -103,8 +102,8 @@ func (k *keeper) place(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// act promises what is to be promised, and returns what is to be ordered.
-func (k *keeper) act(ctx context.Context, acts []*operator.Act) (map[ident.StoreID][]*pdpb.Order, error) {
+// act writes the actions' record changes and returns their instructions.
+func (k *coordinator) act(ctx context.Context, acts []*operator.Act) (map[ident.StoreID][]*pdpb.Order, error) {
 	orders := map[ident.StoreID][]*pdpb.Order{}
 	for _, act := range acts {
 		if act.Host != 0 {
@@ -114,7 +113,7 @@ func (k *keeper) act(ctx context.Context, acts []*operator.Act) (map[ident.Store
 			continue
 		}
 		if change := act.Order.GetChange(); change != nil {
-			k.see(func(v *cluster.View) { change.Fence = v.NextFence() })
+			k.withView(func(v *cluster.View) { change.Fence = v.NextFence() })
 		}
 		act.Order.Shard = k.shards[act.Shard].Shard
 		orders[act.To] = append(orders[act.To], act.Order)
@@ -122,39 +121,38 @@ func (k *keeper) act(ctx context.Context, acts []*operator.Act) (map[ident.Store
 	return orders, nil
 }
 
-// changeHosts adds a store to a shard's S or drops it.
-func (k *keeper) changeHosts(ctx context.Context, id ident.ShardID, store ident.StoreID,
+// changeHosts adds or drops an allowed store of a shard.
+func (k *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store ident.StoreID,
 	change func(context.Context, meta.Shard, ident.StoreID) (meta.Shard, error),
 ) error {
 	changed, err := change(ctx, k.shards[id], store)
 	if err != nil {
 		return err
 	}
-	k.see(func(v *cluster.View) { k.promise(v, changed) })
-	k.announce()
+	k.withView(func(v *cluster.View) { k.recordShard(v, changed) })
+	k.notifyStreams()
 	return nil
 }
 
-// bidFarewell lets stores leave the S of shards of which they are no members,
-// and which nobody wants them to be: first a fence is raised, so that no order
-// on its way brings them back, then the promise goes, and the data follow.
-func (k *keeper) bidFarewell(ctx context.Context, orders map[ident.StoreID][]*pdpb.Order) error {
+// advanceRemovals drops allowed stores that are neither members nor targets. It first raises a
+// fence, so that no instruction in flight adds them back, then changes the record. The data is
+// discarded last.
+func (k *coordinator) advanceRemovals(ctx context.Context, orders map[ident.StoreID][]*pdpb.Order) error {
 	for i := range k.placing.picture.Shards {
 		sh := &k.placing.picture.Shards[i]
 		leavers := k.leavers(sh)
 		if len(leavers) == 0 {
-			delete(k.placing.farewells, sh.ID)
+			delete(k.placing.pendingRemovals, sh.ID)
 			continue
 		}
-		f, known := k.placing.farewells[sh.ID]
+		f, known := k.placing.pendingRemovals[sh.ID]
 		if !known || slices.ContainsFunc(leavers, func(s ident.StoreID) bool { return !slices.Contains(f.stores, s) }) {
-			k.see(func(v *cluster.View) { f.fence = v.NextFence() })
+			k.withView(func(v *cluster.View) { f.fence = v.NextFence() })
 		}
-		// Who has left is not among them any more: if it was wanted again and is to
-		// leave once more, what was ordered meanwhile needs a fence behind it.
+		// Forget stores that have left: one that is added and removed again needs a new fence.
 		f.stores = leavers
-		k.placing.farewells[sh.ID] = f
-		gone, err := k.letGo(ctx, sh, f, leavers)
+		k.placing.pendingRemovals[sh.ID] = f
+		gone, err := k.dropHosts(ctx, sh, f, leavers)
 		if err != nil {
 			return err
 		}
@@ -169,9 +167,9 @@ func (k *keeper) bidFarewell(ctx context.Context, orders map[ident.StoreID][]*pd
 	return nil
 }
 
-// leavers are the stores that are promised to a shard for nothing.
-func (k *keeper) leavers(sh *cluster.ShardInfo) []ident.StoreID {
-	if sh.Barred != "" || sh.Leader == 0 || sh.Joint || len(sh.Hosts) == len(sh.Peers) {
+// leavers are the allowed stores that a shard no longer needs.
+func (k *coordinator) leavers(sh *cluster.ShardInfo) []ident.StoreID {
+	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || len(sh.Hosts) == len(sh.Peers) {
 		return nil
 	}
 	var leavers []ident.StoreID
@@ -184,12 +182,12 @@ func (k *keeper) leavers(sh *cluster.ShardInfo) []ident.StoreID {
 	return leavers
 }
 
-// letGo drops from S those that may leave, and reports whether all have.
-func (k *keeper) letGo(ctx context.Context, sh *cluster.ShardInfo, f farewell, leavers []ident.StoreID) (gone bool, err error) {
+// dropHosts drops the stores that may leave, and reports whether all have.
+func (k *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pendingRemoval, leavers []ident.StoreID) (gone bool, err error) {
 	gone = true
 	for _, s := range leavers {
 		var obstacle error
-		k.see(func(v *cluster.View) { obstacle = v.MayLeave(sh.ID, s, f.fence) })
+		k.withView(func(v *cluster.View) { obstacle = v.MayLeave(sh.ID, s, f.fence) })
 		if obstacle != nil {
 			gone = false
 			continue
@@ -202,25 +200,25 @@ func (k *keeper) letGo(ctx context.Context, sh *cluster.ShardInfo, f farewell, l
 	return gone, nil
 }
 
-// pass looks at all shards once and takes on what the schedulers plan.
-func (k *keeper) pass(ctx context.Context, now time.Time) error {
+// pass runs the schedulers once and starts their operations.
+func (k *coordinator) pass(ctx context.Context, now time.Time) error {
 	in := k.input()
-	if err := k.dropSettled(ctx, now); err != nil {
+	if err := k.dropFinishedRequests(ctx, now); err != nil {
 		return err
 	}
 	began := time.Now()
 	for _, op := range schedule.Pass(in) {
-		if err := k.takeOn(ctx, op, now); err != nil {
+		if err := k.startOperation(ctx, op, now); err != nil {
 			return err
 		}
 	}
 	k.metrics.pass.Observe(time.Since(began).Seconds())
 	k.noteDrains(now)
-	k.review(now)
+	k.updateFindings(now)
 	return nil
 }
 
-func (k *keeper) takeOn(ctx context.Context, op *operator.Operator, now time.Time) error {
+func (k *coordinator) startOperation(ctx context.Context, op *operator.Operator, now time.Time) error {
 	if err := k.reserveNumbers(ctx); err != nil {
 		return err
 	}
@@ -232,9 +230,9 @@ func (k *keeper) takeOn(ctx context.Context, op *operator.Operator, now time.Tim
 	return nil
 }
 
-// reserveNumbers sees to it that no two operators ever have one number, whoever
-// leads: people name an operator by it, and may have read it under another driver.
-func (k *keeper) reserveNumbers(ctx context.Context) error {
+// reserveNumbers keeps operation numbers unique across leaders: a user may cancel by a number
+// that an earlier leader gave.
+func (k *coordinator) reserveNumbers(ctx context.Context) error {
 	const atOnce = 100
 	p := &k.placing
 	if p.controller.Last() < p.numbered {
@@ -249,7 +247,7 @@ func (k *keeper) reserveNumbers(ctx context.Context) error {
 	return nil
 }
 
-func (k *keeper) logEnd(r operator.Record) {
+func (k *coordinator) logEnd(r operator.Record) {
 	outcome, _, _ := strings.Cut(r.Outcome, ":")
 	switch {
 	case strings.HasPrefix(outcome, "timed out"), strings.HasPrefix(outcome, "cancelled"), outcome == operator.Done:
@@ -261,23 +259,23 @@ func (k *keeper) logEnd(r operator.Record) {
 }
 
 // input is what the schedulers look at.
-func (k *keeper) input() schedule.Input {
+func (k *coordinator) input() schedule.Input {
 	return schedule.Input{
 		Picture:    k.placing.picture,
 		Rules:      k.placing.rules,
 		Controller: k.placing.controller,
 		Paused:     func(name string) bool { return k.paused(everything) || k.paused(name) },
-		Wishes:     k.wishes(),
+		Requests:   k.adminRequests(),
 	}
 }
 
 // everything is the name under which all schedulers are paused at once.
 const everything = "all"
 
-func (k *keeper) paused(name string) bool {
+func (k *coordinator) paused(name string) bool {
 	until, paused := k.placing.steering.GetPaused()[name]
 	return paused && (until == 0 || k.placing.picture.At.UnixMilli() < until)
 }
 
-// errNoPicture means that the term is too young to know anything.
+// errNoPicture means that the term has no picture yet.
 var errNoPicture = errors.New("this placement driver has only just begun to lead; ask again")

@@ -84,7 +84,7 @@ func (m *moving) rests(ids ...uint64) {
 			return wrong
 		}
 		if replicas == nil {
-			return fmt.Errorf("nobody answers")
+			return fmt.Errorf("no driver answers")
 		}
 		var r, l []int
 		for _, id := range ids {
@@ -183,8 +183,8 @@ func diesWhileMoving(t *testing.T, n int, takesEffect bool) {
 	m.rests(1, 3, 4)
 }
 
-// What a person asked for outlives the driver that was asked.
-func TestWhatAPersonAskedForIsKept(t *testing.T) {
+// What an administrator asked for outlives the driver that was asked.
+func TestAdminChangesArePersisted(t *testing.T) {
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 4}
 	first := startOn(t, member.Client(t), config)
 	m := startMoving(t, config.Addr, 3, 4)
@@ -283,15 +283,15 @@ func TestASettingIsTriedBeforeItCounts(t *testing.T) {
 	}
 }
 
-func TestWhatWouldMoveIsNotToldBeforeItIsKnown(t *testing.T) {
+func TestNoPlanIsShownBeforeStoresReport(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	plan, err := open(t, p.Addr()).Placement().PlanBalance(t.Context(), &pdpb.PlanBalanceRequest{})
-	if err == nil || !strings.Contains(err.Error(), "the first shards have not been made yet") {
+	if err == nil || !strings.Contains(err.Error(), "the initial shards have not been created yet") {
 		t.Errorf("%v, %v", plan, err)
 	}
 }
 
-func TestAPersonMovesAShard(t *testing.T) {
+func TestAnAdministratorMovesAShard(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 4})
 	m := startMoving(t, p.Addr(), 3, 4)
 	waitRunning(t, m.client, 4)

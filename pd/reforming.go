@@ -15,7 +15,7 @@ import (
 )
 
 // resolve ends generations that cannot go on, and begins the next ones.
-func (k *keeper) resolve(ctx context.Context) error {
+func (k *coordinator) resolve(ctx context.Context) error {
 	for {
 		due := k.resolutions()
 		if len(due) == 0 {
@@ -25,21 +25,21 @@ func (k *keeper) resolve(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		k.see(func(v *cluster.View) {
+		k.withView(func(v *cluster.View) {
 			for _, s := range next {
-				k.promise(v, s)
+				k.recordShard(v, s)
 			}
 		})
 		for i, s := range next {
-			k.tell(due[i].Shard.Shard, s.Shard)
+			k.logResolution(due[i].Shard.Shard, s.Shard)
 		}
-		k.announce()
+		k.notifyStreams()
 	}
 }
 
-func (k *keeper) resolutions() []meta.Resolved {
+func (k *coordinator) resolutions() []meta.Resolved {
 	var due []meta.Resolved
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		for _, next := range v.Resolutions(time.Now()) {
 			due = append(due, meta.Resolved{Shard: k.shards[ident.ShardID(next.Id)], Next: next})
 		}
@@ -47,26 +47,25 @@ func (k *keeper) resolutions() []meta.Resolved {
 	return due
 }
 
-// tell makes known what became of a shard.
-func (k *keeper) tell(was, is *metapb.Shard) {
+// logResolution logs and counts a step of a recovery.
+func (k *coordinator) logResolution(was, is *metapb.Shard) {
 	log := k.log.With("shard", is.Id, "attempt", is.GetSeal().GetAttempt())
 	switch f := is.Formation; {
 	case is.Generation == was.Generation && is.Seal.State == metapb.SealState_SEAL_STATE_SEALING:
 		k.metrics.sealed.Inc()
-		log.Warn("a shard has no leader and too few logs to elect one: its stores are told to stop it", "generation", is.Generation, "stores", is.Stores)
+		log.Warn("sealing a shard for recovery: too few replicas have a log to elect a leader", "generation", is.Generation, "stores", is.Stores)
 	case is.Generation == was.Generation:
-		log.Warn("too few stores have stopped a shard: those that have may go on", "generation", is.Generation)
+		log.Warn("recovery abandoned: too few stores sealed the shard; its replicas resume", "generation", is.Generation)
 	case f.Loss == "":
 		k.metrics.reformed.WithLabelValues("none").Inc()
-		log.Warn("formed a shard anew; nothing acknowledged is missing", "generation", f.Generation, "base", f.BaseIndex, "source", f.Source)
+		log.Warn("recovered a shard; no acknowledged write is missing", "generation", f.Generation, "base", f.BaseIndex, "source", f.Source)
 	default:
 		k.metrics.reformed.WithLabelValues("possible").Inc()
-		log.Error("FORMED A SHARD ANEW, AND ACKNOWLEDGED WRITES MAY BE MISSING", "generation", f.Generation, "base", f.BaseIndex, "source", f.Source, "why", f.Loss)
+		log.Error("RECOVERED A SHARD, AND ACKNOWLEDGED WRITES MAY BE MISSING", "generation", f.Generation, "base", f.BaseIndex, "source", f.Source, "why", f.Loss)
 	}
 }
 
-// recovery is an operator's word on its way to the keeper, who alone writes
-// shards.
+// recovery carries a forced recovery to the coordinator, the only writer of shards.
 type recovery struct {
 	shard  ident.ShardID
 	dead   []ident.StoreID
@@ -84,23 +83,23 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 		word.dead = append(word.dead, ident.StoreID(id))
 	}
 	var said *pdpb.RecoverShardResponse
-	t.see(func(v *cluster.View) {
+	t.withView(func(v *cluster.View) {
 		said = v.Recovery(word.shard, word.dead, time.Now())
 		said.Committed = req.Commit && v.Accepted(word.shard, word.dead, req.Generation, req.Attempt)
 	})
-	if said.Committed { // asked again, for the answer was lost
+	if said.Committed { // a retry after a lost response
 		said.Obstacle = ""
 		return said, nil
 	}
 	if !req.Commit || said.Obstacle != "" {
 		return said, nil
 	}
-	if req.Generation != said.Generation || req.Attempt != said.Attempt { // for good: asked again it would be the same
-		return nil, status.Errorf(codes.FailedPrecondition, "shard %d is in generation %d, attempt %d by now, not %d, %d: look again what would be lost",
+	if req.Generation != said.Generation || req.Attempt != said.Attempt { // a retry cannot succeed
+		return nil, status.Errorf(codes.FailedPrecondition, "shard %d is in generation %d, attempt %d by now, not %d, %d: review the possible loss again",
 			req.Shard, said.Generation, said.Attempt, req.Generation, req.Attempt)
 	}
 	select {
-	case t.asked <- func(k *keeper) { word.answer <- k.accept(ctx, word) }:
+	case t.asked <- func(k *coordinator) { word.answer <- k.forceRecovery(ctx, word) }:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-t.ctx.Done():
@@ -120,11 +119,11 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	return said, nil
 }
 
-// accept keeps an operator's word.
-func (k *keeper) accept(ctx context.Context, word recovery) error {
+// forceRecovery records an administrator's acceptance of the loss.
+func (k *coordinator) forceRecovery(ctx context.Context, word recovery) error {
 	var next *metapb.Shard
 	var obstacle string
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		if obstacle = v.Recovery(word.shard, word.dead, time.Now()).Obstacle; obstacle == "" {
 			next = v.Recovered(word.shard, word.dead)
 		}
@@ -142,13 +141,13 @@ func (k *keeper) accept(ctx context.Context, word recovery) error {
 		k.stale = true
 		return err
 	}
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		for _, s := range banned {
 			v.PromiseStore(s.Store, uint64(s.Revision))
 		}
-		k.promise(v, shard)
+		k.recordShard(v, shard)
 	})
-	k.log.Error("AN OPERATOR ACCEPTS THAT ACKNOWLEDGED WRITES OF A SHARD ARE LOST", "shard", word.shard, "dead", word.dead)
-	k.announce()
+	k.log.Error("AN ADMINISTRATOR ACCEPTS THAT ACKNOWLEDGED WRITES OF A SHARD ARE LOST", "shard", word.shard, "dead", word.dead)
+	k.notifyStreams()
 	return nil
 }

@@ -37,9 +37,9 @@ type Server struct {
 
 	// term is the leadership of this server, nil while it does not lead.
 	term atomic.Pointer[term]
-	// hindrance is why this server could not lead when it last tried, nil if it
+	// campaignErr is why this server could not lead when it last tried, nil if it
 	// could.
-	hindrance atomic.Pointer[error]
+	campaignErr atomic.Pointer[error]
 	// electorate is the election as etcd last told it, nil before.
 	electorate atomic.Pointer[meta.Electorate]
 	// forward passes calls on to the server that leads.
@@ -101,7 +101,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	s.log.Info("placement driver serves", "addr", s.Addr(), "metrics", s.MetricsAddr())
 	group, ctx := errgroup.WithContext(ctx)
-	var atEtcd sync.WaitGroup // who leads or follows there
+	var atEtcd sync.WaitGroup // goroutines that use etcd
 	atEtcd.Add(2)
 	group.Go(func() error { return s.grpc.Serve(s.listener) })
 	group.Go(s.telemetry.Serve)
@@ -158,7 +158,7 @@ func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	if !within(500*time.Millisecond, s.grpc.GracefulStop) {
 		s.grpc.Stop()
 	}
-	s.forward.turnTo("")
+	s.forward.setLeader("")
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
 	_ = s.telemetry.Close(ctx)
@@ -177,7 +177,7 @@ func (s *Server) closeEtcd() error {
 	return s.member.Close(ctx)
 }
 
-// within reports whether do returned in time. If not, it goes on alone.
+// within reports whether do returned in time. If not, do keeps running.
 func within(d time.Duration, do func()) bool {
 	done := make(chan struct{})
 	go func() {
@@ -192,27 +192,27 @@ func within(d time.Duration, do func()) bool {
 	}
 }
 
-// ready says why the server is of no use at the moment, if so.
+// ready returns why the server is not ready, or nil.
 func (s *Server) ready() error {
 	e := s.electorate.Load()
-	switch hindrance := s.hindrance.Load(); {
+	switch campaignErr := s.campaignErr.Load(); {
 	case e == nil && s.member != nil:
 		return errors.New("the embedded etcd does not serve yet: it may be starting, or lack a quorum of placement drivers")
 	case s.withoutQuorum():
 		return errNoQuorum
 	case e == nil:
 		return fmt.Errorf("etcd at %v does not answer", s.config.EtcdEndpoints)
-	case hindrance != nil && (e.Leader.Addr == "" || e.Leader.Addr == s.Addr()):
-		return fmt.Errorf("this placement driver cannot lead, and no other does: %w", *hindrance)
+	case campaignErr != nil && (e.Leader.Addr == "" || e.Leader.Addr == s.Addr()):
+		return fmt.Errorf("this placement driver cannot lead, and no other does: %w", *campaignErr)
 	case e.Leader.Addr == "":
 		return errors.New("no placement driver leads at the moment")
 	case e.Leader.Addr == s.Addr() && s.term.Load() == nil:
-		return errors.New("this placement driver was elected and reads what was promised")
+		return errors.New("this placement driver was elected and is loading its records from etcd")
 	}
 	return nil
 }
 
-// errNoQuorum means that nobody can lead, whatever the election last said.
+// errNoQuorum means that no driver can lead, whatever the last election said.
 var errNoQuorum = errors.New("the placement drivers have no quorum: most of them do not run, or cannot reach each other")
 
 // withoutQuorum reports whether the etcd inside is cut off from a majority.

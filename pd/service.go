@@ -69,7 +69,7 @@ func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdp
 		return nil, s.answer(t, err)
 	}
 	resp := &pdpb.RegisterResponse{Cluster: uint64(t.cluster.ID), Store: store.Id, Settings: t.cluster.Settings}
-	t.see(func(v *cluster.View) { _, resp.Stores = v.Stores() })
+	t.withView(func(v *cluster.View) { _, resp.Stores = v.Stores() })
 	return resp, nil
 }
 
@@ -87,11 +87,11 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 		}
 		return meta.Store{}, err
 	}
-	t.see(func(v *cluster.View) { v.Register(store.Store, uint64(store.Revision), time.Now()) })
+	t.withView(func(v *cluster.View) { v.Register(store.Store, uint64(store.Revision), time.Now()) })
 	t.log.Info("store registered", "store", store.Id, "addr", store.Addr, "boot", store.Boot)
-	t.routes.ring()
-	t.orders.ring()
-	t.wakeKeeper()
+	t.routes.notify()
+	t.orders.notify()
+	t.wakeCoordinator()
 	return store, nil
 }
 
@@ -111,7 +111,7 @@ func (s *service) ListStores(context.Context, *pdpb.ListStoresRequest) (*pdpb.Li
 		return nil, err
 	}
 	resp := &pdpb.ListStoresResponse{}
-	t.see(func(v *cluster.View) { resp.Stores = v.StoreStatuses(time.Now()) })
+	t.withView(func(v *cluster.View) { resp.Stores = v.StoreStatuses(time.Now()) })
 	return resp, nil
 }
 
@@ -126,7 +126,7 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 		ids = append(ids, ident.ShardID(id))
 	}
 	resp := &pdpb.ListShardsResponse{}
-	t.see(func(v *cluster.View) { resp.Shards = v.ShardStatuses(ids, time.Now()) })
+	t.withView(func(v *cluster.View) { resp.Shards = v.ShardStatuses(ids, time.Now()) })
 	return resp, nil
 }
 
@@ -135,7 +135,7 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	if t, err := s.leading(); err == nil {
 		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID)}
-		t.see(func(v *cluster.View) {
+		t.withView(func(v *cluster.View) {
 			v.NoteForeignDrivers(client.CallerOf(ctx).Member, req.GetForeignDrivers(), time.Now())
 			resp.Pds, resp.Routers = v.PDs(), v.Routers()
 		})
@@ -201,7 +201,7 @@ func (s *Server) notLeader() error {
 	return st.Err()
 }
 
-// answer turns an error of a term into what the caller is told.
+// answer converts a term's error to a gRPC status.
 func (s *service) answer(t *term, err error) error {
 	var refusal meta.Refusal
 	switch {

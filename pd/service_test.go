@@ -145,7 +145,7 @@ func TestRoutesAreWatchedOnceThenByDifference(t *testing.T) {
 		t.Errorf("the update after one change of leader is %v", delta)
 	}
 
-	// Whoever comes back with a version of this term goes on from there.
+	// A watcher that comes back with a version of this term goes on from there.
 	if u := watch(t, p.Addr(), delta.Version)(); u.Full || len(u.Routes) != 0 {
 		t.Errorf("a watcher that missed nothing was told %v", u)
 	}

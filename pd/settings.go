@@ -18,7 +18,7 @@ import (
 // GetConfig implements pdpb.PlacementServer.
 func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
 	resp := &pdpb.GetConfigResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		for _, s := range placement.Settings() {
 			resp.Settings = append(resp.Settings, &pdpb.Setting{
 				Name: s.Name, About: s.About,
@@ -34,9 +34,9 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 // SetConfig implements pdpb.PlacementServer.
 func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	resp := &pdpb.SetConfigResponse{}
-	err := a.do(ctx, func(k *keeper) error {
+	err := a.do(ctx, func(k *coordinator) error {
 		before := k.placing.rules
-		err := k.resteer(ctx, func(s *pdpb.Steering) (err error) {
+		err := k.updateSteering(ctx, func(s *pdpb.Steering) (err error) {
 			if s.Settings, err = placement.Change(s.Settings, req.Name, req.Value); err != nil {
 				return meta.Refuse("%v", err)
 			}
@@ -53,7 +53,7 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 }
 
 // describeChange confirms a changed setting and says if shards now survive less.
-func (k *keeper) describeChange(name string, before placement.Rules) []string {
+func (k *coordinator) describeChange(name string, before placement.Rules) []string {
 	s, known := placement.Lookup(name)
 	if !known {
 		return []string{name + " is removed"}
@@ -83,10 +83,9 @@ func survival(voters int) string {
 	return "a shard with " + replicas + " survives the failure of " + plural.Of((voters-1)/2, "store")
 }
 
-// supposing is what the schedulers would look at if a setting had changed. None
-// is paused, for a pause ends; only what a person asked of single shards is left
-// out, which no setting moves.
-func (k *keeper) supposing(req *pdpb.SetConfigRequest) (schedule.Input, error) {
+// inputWithSetting is the schedulers' input if a setting were changed. It omits pauses, which
+// are temporary, and admin requests, which no setting affects.
+func (k *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 	in := k.input()
 	in.Paused = func(name string) bool { return name == "admin" }
 	settings, err := placement.Change(k.placing.steering.GetSettings(), req.Name, req.Value)
@@ -94,16 +93,16 @@ func (k *keeper) supposing(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 		return in, meta.Refuse("%v", err)
 	}
 	in.Rules, _ = placement.RulesOf(settings)
-	k.see(func(v *cluster.View) { // which stores count as lost follows from settings too
-		k.heed(v, settings)
+	k.withView(func(v *cluster.View) { // which stores count as lost follows from settings too
+		k.applyRules(v, settings)
 		in.Picture = v.Picture(in.Picture.At)
-		k.heed(v, k.placing.steering.GetSettings())
+		k.applyRules(v, k.placing.steering.GetSettings())
 	})
 	return in, nil
 }
 
 // steer puts the settings, pauses and requests that etcd holds into effect.
-func (k *keeper) steer(s meta.Steering) {
+func (k *coordinator) steer(s meta.Steering) {
 	rules, ignored := placement.RulesOf(s.Settings)
 	for name, cause := range ignored {
 		if k.placing.ignored[name] == nil {
@@ -111,11 +110,11 @@ func (k *keeper) steer(s meta.Steering) {
 		}
 	}
 	k.placing.steering, k.placing.rules, k.placing.ignored = s, rules, ignored
-	k.see(func(v *cluster.View) { k.heed(v, s.Settings) })
+	k.withView(func(v *cluster.View) { k.applyRules(v, s.Settings) })
 }
 
-// heed has the view judge stores and shards by the settings.
-func (k *keeper) heed(v *cluster.View, settings map[string]string) {
+// applyRules passes the settings to the view.
+func (k *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	rules, ignored := placement.RulesOf(settings)
 	isSet := func(name string) bool { return settings[name] != "" && ignored[name] == nil }
 	timing := k.timing
@@ -133,7 +132,7 @@ func (k *keeper) heed(v *cluster.View, settings map[string]string) {
 }
 
 // settingFindings reports stored settings that are ignored, unsafe or out of reach.
-func (k *keeper) settingFindings() []cluster.Finding {
+func (k *coordinator) settingFindings() []cluster.Finding {
 	var found []cluster.Finding
 	stored, ignored := k.placing.steering.GetSettings(), k.placing.ignored
 	for _, name := range slices.Sorted(maps.Keys(ignored)) {

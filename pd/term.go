@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// term is a leadership: the right to write, and what is believed meanwhile.
+// term is one leadership: the right to write, and the view.
 type term struct {
 	// ctx ends with the term, and end ends it.
 	ctx context.Context
@@ -24,29 +24,28 @@ type term struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	// registry is held, as a token, by who changes promised stores: the view
-	// must hear of their changes in order. It is a channel and not a mutex
-	// because etcd is written meanwhile.
+	// registry serialises changes of store records, which the view must get in order. It is a
+	// channel and not a mutex because it is held while writing to etcd.
 	registry chan struct{}
-	// work wakes the keeper.
+	// work wakes the coordinator.
 	work chan struct{}
-	// timing is that of the view, unless a person set it otherwise.
+	// timing is the view's timing, unless settings override it.
 	timing cluster.Timing
-	// asked are things to be done by the keeper, between its turns.
-	asked chan func(*keeper)
-	// placementFindings are what placement cannot mend by itself, as of the last
+	// asked queues functions for the coordinator.
+	asked chan func(*coordinator)
+	// placementFindings are what placement cannot repair by itself, as of the last
 	// pass.
 	placementFindings atomic.Pointer[[]cluster.Finding]
 
 	mu   sync.Mutex
 	view *cluster.View // under mu, which is never held during I/O
 
-	// Rung when watchers of routes, or stores waiting for orders, should look.
-	routes, orders bell
+	// These wake route watchers and heartbeat streams.
+	routes, orders notifier
 }
 
-// openTerm reads what was promised. Belief starts empty: orders and formations
-// rest on reports that come in this term.
+// openTerm reads the records. The soft state starts empty, so instructions and formations rest
+// on reports of this term.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, won *meta.Term) (*term, error) {
 	c, err := won.EnsureCluster(ctx, s.config.settings())
 	if err != nil {
@@ -61,7 +60,7 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, won *
 		metrics:  s.metrics,
 		registry: make(chan struct{}, 1),
 		work:     make(chan struct{}, 1),
-		asked:    make(chan func(*keeper)),
+		asked:    make(chan func(*coordinator)),
 		view:     cluster.New(c.ID, c.Settings, won.Revision(), time.Now()),
 	}
 	t.timing = s.config.timing
@@ -70,56 +69,56 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, won *
 	return t, nil
 }
 
-// warnOfOtherSettings says so if flags ask for what can no longer be had.
+// warnOfOtherSettings logs flags that differ from the settings fixed at cluster creation.
 func (t *term) warnOfOtherSettings(c Config) {
 	asked, kept := c.settings(), t.cluster.Settings
 	if asked.Shards != kept.Shards || asked.InitialStores != kept.InitialStores {
-		t.log.Warn("flags differ from the settings with which the cluster was made; the settings count",
+		t.log.Warn("ignoring flags that differ from the settings fixed at cluster creation",
 			"shards", kept.Shards, "not", asked.Shards, "initial_stores", kept.InitialStores, "not", asked.InitialStores)
 	}
 	// A cluster that an older release made has none, and withstands what the
 	// defaults do.
 	if kept.Durability != nil && !proto.Equal(asked.Durability, kept.Durability) {
-		t.log.Warn("flags ask for another durability than that with which the cluster was made, which counts",
+		t.log.Warn("ignoring durability flags that differ from the settings fixed at cluster creation",
 			"durability", kept.Durability, "not", asked.Durability)
 	}
 	if asked.Reads.GetLease() != kept.Reads.GetLease() {
-		t.log.Warn("--reads-lease differs from that with which the cluster was made, which counts", "reads_lease", kept.Reads.GetLease())
+		t.log.Warn("ignoring --reads-lease, which differs from the setting fixed at cluster creation", "reads_lease", kept.Reads.GetLease())
 	}
 }
 
-// see runs do on the view.
-func (t *term) see(do func(*cluster.View)) {
+// withView runs do on the view.
+func (t *term) withView(do func(*cluster.View)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	do(t.view)
 }
 
-// lookWhoLives takes in which placement drivers there are. It looks while it
-// holds the view, so of two looks the one that saw more wins.
-func (t *term) lookWhoLives(electorate *atomic.Pointer[meta.Electorate]) {
-	t.see(func(v *cluster.View) {
+// updateDrivers records the live placement drivers. It reads them under the view's lock, so an
+// older list cannot overwrite a newer one.
+func (t *term) updateDrivers(electorate *atomic.Pointer[meta.Electorate]) {
+	t.withView(func(v *cluster.View) {
 		if e := electorate.Load(); e != nil {
 			v.SetPDs(e.Addrs())
 			v.SetDrivers(driversOf(e))
 		}
 	})
-	t.routes.ring()
+	t.routes.notify()
 }
 
-// wakeKeeper has the keeper look for work.
-func (t *term) wakeKeeper() {
+// wakeCoordinator has the coordinator look for work.
+func (t *term) wakeCoordinator() {
 	select {
 	case t.work <- struct{}{}:
 	default: // it is awake already
 	}
 }
 
-// ask has the keeper do something between its turns, and returns its error.
-func (t *term) ask(ctx context.Context, do func(*keeper) error) error {
+// runOnCoordinator runs a function on the coordinator's goroutine and returns its error.
+func (t *term) runOnCoordinator(ctx context.Context, do func(*coordinator) error) error {
 	answer := make(chan error, 1)
 	select {
-	case t.asked <- func(k *keeper) { answer <- do(k) }:
+	case t.asked <- func(k *coordinator) { answer <- do(k) }:
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-t.ctx.Done():
@@ -135,7 +134,7 @@ func (t *term) ask(ctx context.Context, do func(*keeper) error) error {
 	}
 }
 
-// holdRegistry waits for its turn to change promised stores. The caller must
+// holdRegistry waits for its turn to change recorded stores. The caller must
 // call release if it gets it.
 func (t *term) holdRegistry(ctx context.Context) (release func(), err error) {
 	select {

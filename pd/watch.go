@@ -28,7 +28,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		}
 		update := t.routesSince(seen)
 		if update == nil && first {
-			// So that the watcher knows that it is heard.
+			// Confirm the stream to the watcher.
 			update = &pdpb.RouteUpdate{Version: seen, Cluster: uint64(t.cluster.ID)}
 		}
 		if update != nil {
@@ -49,7 +49,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 }
 
 func (t *term) routesSince(from *pdpb.RouteVersion) (update *pdpb.RouteUpdate) {
-	t.see(func(v *cluster.View) { update = v.Routes(from, time.Now()) })
+	t.withView(func(v *cluster.View) { update = v.Routes(from, time.Now()) })
 	return update
 }
 
@@ -64,12 +64,12 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 		return err
 	}
 	var attached cluster.Attachment
-	t.see(func(v *cluster.View) { attached = v.AttachRouter(first) })
-	t.routes.ring()
+	t.withView(func(v *cluster.View) { attached = v.AttachRouter(first) })
+	t.routes.notify()
 	t.log.Info("router attached", "addr", first.GrpcAddr)
 	defer func() {
-		t.see(func(v *cluster.View) { v.DetachRouter(attached) })
-		t.routes.ring()
+		t.withView(func(v *cluster.View) { v.DetachRouter(attached) })
+		t.routes.notify()
 		t.log.Info("router detached", "addr", first.GrpcAddr)
 	}()
 
@@ -92,7 +92,7 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 		if err != nil {
 			return err
 		}
-		t.see(func(v *cluster.View) { v.UpdateRouter(attached, report) })
-		t.routes.ring()
+		t.withView(func(v *cluster.View) { v.UpdateRouter(attached, report) })
+		t.routes.notify()
 	}
 }

@@ -19,24 +19,24 @@ func (c *Client) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb
 	return unary(ctx, c, "register", pdpb.PDClient.Register, req)
 }
 
-// ClusterStatus says how the cluster is. Without a deadline in ctx it gives up
-// after 5 s, as do ListStores, ListShards and Discover.
+// ClusterStatus returns the cluster's status. Without a deadline in ctx it gives up after 5 s,
+// as do ListStores, ListShards and Discover.
 func (c *Client) ClusterStatus(ctx context.Context) (*pdpb.ClusterStatusResponse, error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	return unary(ctx, c, "cluster status", pdpb.PDClient.ClusterStatus, &pdpb.ClusterStatusRequest{})
 }
 
 // ListStores lists every registered store.
 func (c *Client) ListStores(ctx context.Context) (*pdpb.ListStoresResponse, error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	return unary(ctx, c, "list stores", pdpb.PDClient.ListStores, &pdpb.ListStoresRequest{})
 }
 
 // ListShards lists the named shards, all of them if none is named.
 func (c *Client) ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb.ListShardsResponse, error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	req := &pdpb.ListShardsRequest{}
 	for _, s := range shards {
@@ -45,18 +45,17 @@ func (c *Client) ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb
 	return unary(ctx, c, "list shards", pdpb.PDClient.ListShards, req)
 }
 
-// RecoverShard says what it would take and cost to form a shard anew by force,
-// and does so if the request says commit.
+// RecoverShard reports what a forced recovery needs and may lose, and starts it if the request
+// says commit.
 func (c *Client) RecoverShard(ctx context.Context, req *pdpb.RecoverShardRequest) (*pdpb.RecoverShardResponse, error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	return unary(ctx, c, "recover shard", pdpb.PDClient.RecoverShard, req)
 }
 
-// Discover asks any endpoint, a router or a placement driver, which leader or
-// not, who serves the cluster.
+// Discover asks any router or placement driver for the cluster's endpoints.
 func (c *Client) Discover(ctx context.Context) (*pdpb.DiscoverResponse, error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	var resp *pdpb.DiscoverResponse
 	err := c.call(ctx, "discover", func(ctx context.Context, at endpoint) (err error) {
@@ -66,8 +65,8 @@ func (c *Client) Discover(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 	return resp, err
 }
 
-// Find opens a client for the placement drivers of the cluster to which any of
-// the endpoints, routers or placement drivers alike, belongs.
+// Find opens a client for the placement drivers that it discovers through the given routers or
+// placement drivers.
 func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	scout, err := Open(endpoints, o)
 	if err != nil {

@@ -33,8 +33,8 @@ type Options struct {
 	// Default 2 s. Shorter finds another endpoint sooner, and gives up on a slow
 	// one that would have answered.
 	CallTimeout time.Duration
-	// MaxBackoff bounds the pause between two rounds over all endpoints.
-	// Default 2 s: so long may a process go on missing a leader that came back.
+	// MaxBackoff bounds the pause between two rounds over all endpoints, and so the delay in
+	// finding a leader that is back. Default 2 s.
 	MaxBackoff time.Duration
 }
 
@@ -54,7 +54,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Client speaks with whichever endpoint leads. It is safe for concurrent use.
+// Client calls the leading placement driver. It is safe for concurrent use.
 type Client struct {
 	options   Options
 	endpoints []string // as given, without duplicates
@@ -63,7 +63,7 @@ type Client struct {
 	bound   chan struct{} // closed by Bind
 
 	mu sync.Mutex
-	// learned are the drivers that one of them told of, the last told first.
+	// learned are the discovered drivers, the most recent first.
 	learned []string
 	// leader is the endpoint that last answered as leader, "" if none did.
 	leader string
@@ -71,7 +71,7 @@ type Client struct {
 	// to it, up to maxConns.
 	conns  map[string]*grpc.ClientConn
 	closed bool
-	// outages holds what each running activity suffers from at the moment.
+	// outages holds the current error of each running activity.
 	outages map[string]error
 	// reached is closed, and replaced, when an activity's outage is over: the
 	// others need not wait out their pauses.

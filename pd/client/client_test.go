@@ -197,7 +197,7 @@ func (p *fakePD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	}
 }
 
-// open opens a client that does not give an attempt up: whoever is called here
+// open opens a client that does not give an attempt up: any driver called here
 // answers or is not there, and tests count the attempts.
 func open(t *testing.T, log *slog.Logger, endpoints ...string) *Client {
 	t.Helper()
@@ -259,7 +259,7 @@ func TestARefusalIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestAHeartbeatBeginsAnewWithTheNextLeader(t *testing.T) {
+func TestAHeartbeatRestartsWithTheNextLeader(t *testing.T) {
 	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
 	a.setLeads(true, "")
 	c := open(t, nil, a.addr, b.addr)
@@ -348,7 +348,7 @@ func TestAttachmentsAndWatchesEndWithTheClient(t *testing.T) {
 	}
 }
 
-func TestFindGoesThroughAnybody(t *testing.T) {
+func TestFindWorksThroughAnyEndpoint(t *testing.T) {
 	pd, router := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
 	pd.setLeads(true, "")
 	router.hint = pd.addr // what it discovers

@@ -1,11 +1,11 @@
-// Package client is how everybody else speaks with the placement driver:
-// stores register and report, routers watch routes, tools ask.
+// Package client is the client of the placement driver for stores, routers and tools. Add
+// calls to calls.go or placement.go; retries are in leader.go.
 //
-// A Client knows several endpoints, learns of others from them, finds the one
-// that leads, and follows it when it moves. Calls are bounded by their context; the calls that run for the
-// life of a process (Heartbeat, WatchRoutes, AttachRouter) reconnect by
-// themselves, with bounded backoff, and log the cause of an outage once rather
-// than once per attempt. Nothing on the data path may wait for any of them.
+// A Client knows several endpoints, learns of others from them, finds the one that leads, and
+// follows it when it moves. Calls are bounded by their context; the calls that run for the
+// life of a process (Heartbeat, WatchRoutes, AttachRouter) reconnect by themselves, with
+// bounded backoff, and log the cause of an outage once rather than once per attempt. Nothing
+// on the data path may wait for any of them.
 //
 // A Client that is bound to a cluster accepts no answer and no refusal from a
 // placement driver of another cluster (foreign.go).

@@ -31,13 +31,12 @@ type endpoint struct {
 // name each other cannot send it in circles.
 const maxHints = 3
 
-// FollowsLeader is the key of the metadata that tells a placement driver that
-// the caller follows hints: it is told where the leader is, rather than have its
-// call passed on.
+// FollowsLeader is the metadata key by which a caller asks for a leader hint instead of having
+// its call forwarded.
 const FollowsLeader = "miruvor-follows-leader"
 
-// stop is an endpoint on the way of a round. One that named a leader which
-// could not be reached from here is asked again, to pass the call on.
+// stop is one endpoint of a round. An endpoint whose hint was unreachable is tried again and
+// asked to forward the call.
 type stop struct {
 	addr    string
 	passing bool
@@ -87,7 +86,7 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 	return roundFailed{errors.New(strings.Join(failures, "; ")), answered, len(foreign) > 0}
 }
 
-// roundFailed is why no endpoint did what was asked.
+// roundFailed is the error of a round in which every endpoint failed.
 type roundFailed struct {
 	error
 	answered bool // some did answer, and none of them leads
@@ -101,8 +100,8 @@ func Answered(err error) bool {
 	return errors.As(err, &failed) && failed.answered
 }
 
-// broken is why a stream ended that had been answered. The leader has to be
-// looked for anew: the rest of the round was for want of it.
+// broken is the error of a stream that had reached the leader. It ends the round, and the
+// search for the leader starts over.
 type broken struct{ error }
 
 func (b broken) Unwrap() error { return b.error }
@@ -165,7 +164,7 @@ func (c *Client) call(ctx context.Context, what string, try attempt) error {
 			return refusal{err}
 		}
 		if err == nil {
-			outage.over()
+			outage.recordSuccess()
 			return nil
 		}
 		if errors.Is(err, errClosed) {
@@ -177,14 +176,14 @@ func (c *Client) call(ctx context.Context, what string, try attempt) error {
 			}
 			return fmt.Errorf("%s: no placement driver answered: %w: %w", what, ctx.Err(), last)
 		}
-		outage.note(err)
-		last = err // the round that time cuts short knows less
-		rest(ctx, pause.NextBackOff(), reached)
+		outage.recordFailure(err)
+		last = err // a round cut short by the deadline is less informative
+		backOff(ctx, pause.NextBackOff(), reached)
 	}
 }
 
-// briefly bounds a call of a person or a tool, whose context may have no end.
-func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
+// withDefaultTimeout bounds a call whose context has no deadline.
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	const patience = 5 * time.Second
 	if _, bounded := ctx.Deadline(); bounded {
 		return ctx, func() {}
@@ -192,10 +191,10 @@ func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, patience)
 }
 
-// stay runs a stream to the leader for as long as ctx lives. The stream calls
-// alive when the leader has answered it. It returns only when ctx ends, the
-// client is closed, or the leader refuses for a reason that will not pass.
-func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.Context, at endpoint, alive func()) error) error {
+// runStream keeps a stream to the leader open. The stream calls alive when the leader has
+// answered. It returns only when ctx ends, the client is closed, or the leader refuses
+// permanently.
+func (c *Client) runStream(ctx context.Context, what string, stream func(ctx context.Context, at endpoint, alive func()) error) error {
 	pause := c.pauses()
 	outage := c.outage(what)
 	defer outage.forget()
@@ -210,13 +209,13 @@ func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.
 			alive := func() {
 				if !answered {
 					learning.Go(func() {
-						c.learnOn(ctx, at)
+						c.discoverLoop(ctx, at)
 						cancel()
 					})
 				}
 				answered = true
 				pause.Reset()
-				outage.over()
+				outage.recordSuccess()
 				c.setLeader(at.addr)
 			}
 			err := stream(ctx, at, alive)
@@ -231,8 +230,8 @@ func (c *Client) stay(ctx context.Context, what string, stream func(ctx context.
 		if Refused(err) || errors.Is(err, errClosed) {
 			return fmt.Errorf("%s: %w", what, err)
 		}
-		outage.note(err)
-		rest(ctx, pause.NextBackOff(), reached)
+		outage.recordFailure(err)
+		backOff(ctx, pause.NextBackOff(), reached)
 	}
 }
 
@@ -248,8 +247,8 @@ func (c *Client) pauses() *backoff.ExponentialBackOff {
 	}
 }
 
-// rest pauses for d, or until another activity has reached the leader.
-func rest(ctx context.Context, d time.Duration, reached <-chan struct{}) {
+// backOff pauses for d, or until another activity has reached the leader.
+func backOff(ctx context.Context, d time.Duration, reached <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -260,7 +259,7 @@ func rest(ctx context.Context, d time.Duration, reached <-chan struct{}) {
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) { rest(ctx, d, nil) }
+func sleep(ctx context.Context, d time.Duration) { backOff(ctx, d, nil) }
 
 // Refused reports whether the placement driver said no for a reason that
 // another attempt will not change, such as a removed store.
@@ -296,14 +295,14 @@ func notLeader(err error) bool {
 	return false
 }
 
-// refusal is what a placement driver says, without gRPC's words around it.
+// refusal is a placement driver's error without gRPC's prefix.
 type refusal struct{ error }
 
 func (r refusal) Error() string { return plain(r.error) }
 
 func (r refusal) Unwrap() error { return r.error }
 
-// plain drops gRPC's "rpc error: code = ..." from what a person will read.
+// plain drops gRPC's "rpc error: code = ..." from a message.
 func plain(err error) string {
 	if b := (broken{}); errors.As(err, &b) {
 		err = b.error

@@ -10,21 +10,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Others may join, or come up, after a stream has begun: so the question is asked
-// again, after the first pause and then ever more seldom.
+// Drivers may join or start after a stream has begun, so discovery repeats at growing
+// intervals.
 const (
 	firstLearnPause = time.Second
 	maxLearnPause   = 10 * time.Second
 )
 
-// maxRemembered bounds the drivers that are kept though nobody speaks of them any
-// more: as many as a cluster has.
+// maxRemembered bounds the drivers that are remembered although no longer listed.
 const maxRemembered = 3
 
-// learnOn learns of the other drivers for as long as a stream lives, and reports
-// foreign ones. It returns early if the stream itself leads to a foreign driver,
-// which can happen to a stream that began before Bind.
-func (c *Client) learnOn(ctx context.Context, at endpoint) {
+// discoverLoop discovers the other drivers while a stream is open, and reports foreign ones.
+// It returns early if the stream itself leads to a foreign driver, which can happen to a
+// stream that began before Bind.
+func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	var foreign []*pdpb.ForeignDriver
 	for pause := firstLearnPause; ctx.Err() == nil; pause = min(2*pause, maxLearnPause) {
 		var bound <-chan struct{}
@@ -43,7 +42,7 @@ func (c *Client) learnOn(ctx context.Context, at endpoint) {
 				pause = firstLearnPause
 			}
 		}
-		rest(ctx, pause, bound)
+		backOff(ctx, pause, bound)
 	}
 }
 
@@ -82,7 +81,7 @@ func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := found.Pds
-	for _, addr := range c.learned { // who is down now may be back when this one dies
+	for _, addr := range c.learned { // a driver that is down may be back when this one fails
 		if len(now) < maxRemembered && !slices.Contains(now, addr) {
 			now = append(now, addr)
 		}
@@ -91,8 +90,8 @@ func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	c.prune()
 }
 
-// prune closes connections to drivers of which nobody speaks any more, so that
-// those which replaced them find room. It is called with mu held.
+// prune closes connections to forgotten drivers, to make room for their replacements. The
+// caller holds mu.
 func (c *Client) prune() {
 	for addr, conn := range c.conns {
 		if addr != c.leader && !slices.Contains(c.endpoints, addr) && !slices.Contains(c.learned, addr) {

@@ -21,8 +21,8 @@ const maxCauses = 8
 
 func (c *Client) outage(what string) *outage { return &outage{client: c, what: what} }
 
-// note records why the last round failed.
-func (o *outage) note(err error) {
+// recordFailure records why the last round failed.
+func (o *outage) recordFailure(err error) {
 	if err == nil {
 		err = errors.New("the placement driver ended the stream")
 	}
@@ -39,8 +39,8 @@ func (o *outage) note(err error) {
 	o.client.options.Log.Warn("placement driver unreachable, retrying", "activity", o.what, "cause", err)
 }
 
-// over records success.
-func (o *outage) over() {
+// recordSuccess ends the outage.
+func (o *outage) recordSuccess() {
 	o.client.setOutage(o.what, nil)
 	if len(o.causes) == 0 {
 		return
@@ -50,8 +50,7 @@ func (o *outage) over() {
 	o.client.options.Log.Info("placement driver reached again", "activity", o.what)
 }
 
-// wakeOthers ends the pauses of all activities: what one has reached, they can
-// reach too.
+// wakeOthers ends the backoff of all activities once one has reached the leader.
 func (c *Client) wakeOthers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,8 +78,7 @@ func (c *Client) setOutage(what string, err error) {
 	c.outages[what] = err
 }
 
-// Trouble says what keeps the running activities from the placement driver, for
-// a readiness check or a person. Nil means nothing does.
+// Trouble returns why running activities cannot reach the placement driver, or nil.
 func (c *Client) Trouble() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

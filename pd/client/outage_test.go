@@ -46,8 +46,8 @@ func TestRegisterWaitsForADriverAndTellsTheCauseOnce(t *testing.T) {
 }
 
 // The placement driver was away so long that the pauses have grown to hours.
-// Whoever finds that it is back spares all others the rest of theirs.
-func TestWhatOneActivityReachesTheOthersNeedNotWaitFor(t *testing.T) {
+// The activity that finds that it is back spares all others the rest of theirs.
+func TestOneSuccessEndsEveryBackoff(t *testing.T) {
 	a := startPD(t, "127.0.0.1:0")
 	c, err := Open([]string{a.addr}, Options{MaxBackoff: time.Hour})
 	if err != nil {
@@ -59,7 +59,7 @@ func TestWhatOneActivityReachesTheOthersNeedNotWaitFor(t *testing.T) {
 	reached := c.nextReached()
 	// A round that failed, and the pause after it.
 	go func() {
-		rest(ctx, time.Hour, reached)
+		backOff(ctx, time.Hour, reached)
 		attached <- c.AttachRouter(ctx, &pdpb.RouterReport{})
 	}()
 	registered := make(chan error, 1)

@@ -22,8 +22,7 @@ func (p Placement) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) 
 	return placement(ctx, p, "steer store", pdpb.PlacementClient.SteerStore, req)
 }
 
-// ChangeShard changes who replicates or leads a shard, once for each call,
-// however often that has to ask.
+// ChangeShard changes a shard's replicas or leader. Its retries are idempotent.
 func (p Placement) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
 	req = proto.CloneOf(req)
 	req.Nonce = rand.Uint64()
@@ -35,12 +34,12 @@ func (p Placement) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest
 	return placement(ctx, p, "plan balance", pdpb.PlacementClient.PlanBalance, req)
 }
 
-// ListOperators lists what is under way, and what ended, at most history of it.
+// ListOperators lists running operations and at most history finished ones.
 func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error) {
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator ends an operator before it is done.
+// CancelOperator ends an operation before it is done.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
 	_, err := placement(ctx, p, "cancel operator", pdpb.PlacementClient.CancelOperator, req)
 	return err
@@ -63,7 +62,7 @@ func (p Placement) SteerScheduler(ctx context.Context, req *pdpb.SteerSchedulerR
 	return err
 }
 
-// Why asks what the schedulers think of a shard or a store.
+// Why explains the schedulers' decisions for a shard or a store.
 func (p Placement) Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error) {
 	return placement(ctx, p, "why", pdpb.PlacementClient.Why, req)
 }
@@ -87,7 +86,7 @@ func (p Placement) ChangeSetting(ctx context.Context, req *pdpb.SetConfigRequest
 func placement[Req, Resp any](ctx context.Context, p Placement, what string,
 	method func(pdpb.PlacementClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
 ) (resp Resp, err error) {
-	ctx, cancel := briefly(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	err = p.client.call(ctx, what, func(ctx context.Context, at endpoint) (err error) {
 		resp, err = method(pdpb.NewPlacementClient(at.conn), ctx, req)

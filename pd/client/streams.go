@@ -36,18 +36,18 @@ func (c *Client) Heartbeat(ctx context.Context, h Heartbeat) error {
 	if h.Interval == 0 {
 		h.Interval = time.Second
 	}
-	return c.stay(ctx, "heartbeat", func(ctx context.Context, at endpoint, alive func()) error {
+	return c.runStream(ctx, "heartbeat", func(ctx context.Context, at endpoint, alive func()) error {
 		stream, err := pdpb.NewPDClient(at.conn).Heartbeat(ctx)
 		if err != nil {
 			return err
 		}
 		in := inbound{answers: make(chan *pdpb.Orders), ended: make(chan error, 1)}
 		go in.receive(stream)
-		return h.converse(stream, in, alive)
+		return h.runStream(stream, in, alive)
 	})
 }
 
-// inbound is what comes from the leader: answers, then why no more come.
+// inbound carries the leader's responses, then the error that ended the stream.
 type inbound struct {
 	answers chan *pdpb.Orders
 	ended   chan error
@@ -75,10 +75,10 @@ func (in inbound) end() error {
 	}
 }
 
-// converse reports and obeys until the stream breaks. It returns only when the
-// receiver has ended. The first answer tells the driver's term, and only then it
-// is told anything to act on: by then the store heeds no driver before it.
-func (h *Heartbeat) converse(stream pdpb.PD_HeartbeatClient, in inbound, alive func()) error {
+// runStream sends reports and handles responses until the stream breaks and the receiver has
+// ended. It reports replicas only after the first response, which carries the driver's term:
+// by then the store ignores earlier drivers.
+func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive func()) error {
 	if stream.Send(&pdpb.StoreReport{Identity: h.Identity}) != nil {
 		return in.end()
 	}
@@ -123,7 +123,7 @@ func (h *Heartbeat) converse(stream pdpb.PD_HeartbeatClient, in inbound, alive f
 // the client to its cluster.
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	var seen *pdpb.RouteVersion
-	return c.stay(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
+	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
 		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen})
 		if err != nil {
 			return err
@@ -150,7 +150,7 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 
 // AttachRouter keeps a router listed for Discover until ctx ends.
 func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) error {
-	return c.stay(ctx, "attach router", func(ctx context.Context, at endpoint, alive func()) error {
+	return c.runStream(ctx, "attach router", func(ctx context.Context, at endpoint, alive func()) error {
 		// A foreign driver of an older release would list this router for its clients.
 		if _, err := c.identify(ctx, at, &pdpb.DiscoverRequest{}); isForeign(err) {
 			return err

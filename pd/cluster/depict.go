@@ -13,14 +13,14 @@ const (
 	// settleTime is how long a new term waits for stores that do not report
 	// before it plans without them.
 	settleTime = 15 * time.Second
-	// caughtUpEntries is how far a follower may lie behind what the leader has
-	// committed and count as caught up: what is on its way under load.
+	// caughtUpEntries is how far a follower may lag the commit index and count as caught up. It
+	// allows for entries in flight under load.
 	caughtUpEntries = 4096
 )
 
-// Picture paints the cluster as placement sees it.
+// Picture returns an immutable copy of the state that placement needs.
 func (v *View) Picture(now time.Time) *Picture {
-	v.lookAtWrites()
+	v.updateMedianWrite()
 	p := Picture{At: now, Revision: v.revision, Obstacle: v.unsettled(now)}
 	p.Settled = p.Obstacle == ""
 	for _, s := range v.sortedStores() {
@@ -36,15 +36,15 @@ func (v *View) Picture(now time.Time) *Picture {
 // unsettled says why nothing may be planned at all; empty if something may.
 func (v *View) unsettled(now time.Time) string {
 	if !v.founded {
-		return "the first shards have not been made yet"
+		return "the initial shards have not been created yet"
 	}
 	for _, sh := range v.shards {
-		if sh.ahead() { // what else etcd has forgotten nobody knows (RECOVERY R40)
-			return "etcd was restored from an old copy: shards run in generations that were never promised"
+		if sh.ahead() { // etcd may have lost other records too (R40)
+			return "etcd was restored from an old copy: shards run in generations that etcd does not record"
 		}
 	}
 	for _, s := range v.stores {
-		if !s.told && s.promised.State != metapb.StoreState_STORE_STATE_REMOVED && now.Sub(v.began) <= settleTime {
+		if !s.hasFullReport && s.record.State != metapb.StoreState_STORE_STATE_REMOVED && now.Sub(v.began) <= settleTime {
 			return "not all stores have reported to this placement driver yet"
 		}
 	}
@@ -55,27 +55,26 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 	info := StoreInfo{
 		ID:             s.id(),
 		State:          v.state(s, now),
-		Draining:       s.promised.State == metapb.StoreState_STORE_STATE_DRAINING,
-		Labels:         labels(s.promised),
+		Draining:       s.record.State == metapb.StoreState_STORE_STATE_DRAINING,
+		Labels:         labels(s.record),
 		Weight:         1,
 		CapacityBytes:  s.stats.GetCapacityBytes(),
 		AvailableBytes: s.stats.GetAvailableBytes(),
 		Replicas:       len(s.replicas),
 		MaxReplicas:    int(s.stats.GetMaxReplicas()),
-		Unsteady:       s.conduct.unsteady(now),
-		Slow:           s.conduct.slow(now),
-		Absent:         s.absent || !s.told,
+		Unsteady:       s.storeHealth.unsteady(now),
+		Slow:           s.storeHealth.slow(now),
+		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),
 		LogBroken:      s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemLogMissing),
 	}
-	if s.promised.Weight != nil {
-		info.Weight = *s.promised.Weight
+	if s.record.Weight != nil {
+		info.Weight = *s.record.Weight
 	}
 	return info
 }
 
-// labels are those that the store gives itself, and over them those that a
-// person gave it.
+// labels returns the store's own labels, overridden by those of an administrator.
 func labels(s *metapb.Store) map[string]string {
 	all := make(map[string]string, len(s.Labels)+len(s.GivenLabels))
 	for _, from := range []map[string]string{s.Labels, s.GivenLabels} {
@@ -91,39 +90,39 @@ func labels(s *metapb.Store) map[string]string {
 func (v *View) shardInfo(sh *shard, now time.Time) ShardInfo {
 	info := ShardInfo{
 		ID:         sh.id(),
-		Generation: sh.promised.Generation,
-		Conf:       sh.belief.conf.index,
-		Joint:      joint(sh.belief.peers),
-		Barred:     sh.barred(),
+		Generation: sh.record.Generation,
+		Conf:       sh.leaderView.conf.index,
+		Joint:      joint(sh.leaderView.peers),
+		Blocked:    sh.whyBlocked(),
 		Reads:      sh.traffic.reads,
 		Writes:     sh.traffic.writes,
 	}
-	info.Hosts = make([]ident.StoreID, len(sh.promised.Stores))
-	for i, id := range sh.promised.Stores {
+	info.Hosts = make([]ident.StoreID, len(sh.record.Stores))
+	for i, id := range sh.record.Stores {
 		info.Hosts[i] = ident.StoreID(id)
 	}
 	if !v.led(sh, now) {
 		info.Peers = v.peerInfos(sh, nil, now)
 		return info
 	}
-	report := v.stores[sh.belief.leader.Store()].replicas[sh.id()]
-	info.Leader, info.Bytes = sh.belief.leader, report.Bytes
+	report := v.stores[sh.leaderView.leader.Store()].replicas[sh.id()]
+	info.Leader, info.Bytes = sh.leaderView.leader, report.Bytes
 	info.Joint = info.Joint || report.ConfPending
 	info.Peers = v.peerInfos(sh, report, now)
 	info.Waiting = v.waiting(sh, now)
 	return info
 }
 
-// barred says why nothing may be planned for a shard.
-func (sh *shard) barred() string {
+// whyBlocked says why nothing may be planned for a shard.
+func (sh *shard) whyBlocked() string {
 	switch {
-	case sh.promised.Generation == 0:
+	case sh.record.Generation == 0:
 		return "it has not been formed yet"
 	case sh.ahead():
-		return "it runs in a generation that was never promised: etcd was restored from an old copy"
+		return "it runs in a generation that etcd does not record: etcd was restored from an old copy"
 	case sh.sealing():
-		return "it lost its majority and is being formed anew"
-	case sh.belief.conf.generation != sh.promised.Generation:
+		return "it lost its majority and is being recovered"
+	case sh.leaderView.conf.generation != sh.record.Generation:
 		return "its leader has not reported yet"
 	}
 	return ""
@@ -132,8 +131,8 @@ func (sh *shard) barred() string {
 // peerInfos describes the members. Leader is the leader's report, nil if none
 // is heard from.
 func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, now time.Time) []PeerInfo {
-	infos := make([]PeerInfo, 0, len(sh.belief.peers))
-	for _, p := range sh.belief.peers {
+	infos := make([]PeerInfo, 0, len(sh.leaderView.peers))
+	for _, p := range sh.leaderView.peers {
 		info := PeerInfo{ID: ident.PeerID(p.Id), Role: p.Role}
 		report := v.reportOf(sh, p, now)
 		behind := slices.Contains(leader.GetNeedsSnapshot(), p.Id)
@@ -149,8 +148,8 @@ func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, now time.Time) [
 	return infos
 }
 
-// reportOf is the report of a member, nil if its store is not connected or has
-// no replica of that name.
+// reportOf returns a member's report, nil if its store is disconnected or has no replica with
+// that ID.
 func (v *View) reportOf(sh *shard, p *metapb.Peer, now time.Time) *pdpb.ReplicaReport {
 	s := v.stores[ident.StoreID(p.Store)]
 	if !v.connected(s, now) {
@@ -176,8 +175,8 @@ func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	return false
 }
 
-// awayFor is for how long pictures have missed a member. One whose store is not
-// there is not missed: it may be back, or get a new name, as soon as the store is.
+// awayFor returns how long a member has been missing from its connected store. Time
+// disconnected does not count: the replica may return or rejoin with its store.
 func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Duration {
 	since, before := sh.away[peer]
 	switch {
@@ -185,7 +184,7 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 		delete(sh.away, peer)
 		return 0
 	case !before:
-		if sh.away == nil || len(sh.away) > 64 { // names that left for good are not swept one by one
+		if sh.away == nil || len(sh.away) > 64 { // cheaper than deleting removed IDs one by one
 			sh.away = make(map[ident.PeerID]time.Time)
 		}
 		sh.away[peer] = now
@@ -194,18 +193,18 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 	return now.Sub(since)
 }
 
-// waiting lists the replicas without data that wait to be taken in.
+// waiting lists the empty replicas that wait to join the group.
 func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
-	if len(sh.promised.Stores) == len(sh.belief.peers) {
+	if len(sh.record.Stores) == len(sh.leaderView.peers) {
 		return nil // usually
 	}
 	var names []ident.PeerID
-	for _, id := range sh.promised.Stores {
+	for _, id := range sh.record.Stores {
 		s := v.stores[ident.StoreID(id)]
-		if peerOn(sh.belief.peers, ident.StoreID(id)) != nil || !v.connected(s, now) {
+		if peerOn(sh.leaderView.peers, ident.StoreID(id)) != nil || !v.connected(s, now) {
 			continue
 		}
-		if r := s.replicas[sh.id()]; Waits(r, sh.promised) {
+		if r := s.replicas[sh.id()]; Waits(r, sh.record) {
 			names = append(names, ident.PeerID(r.Peer))
 		}
 	}

@@ -56,14 +56,14 @@ func bigView(b *testing.B, now time.Time) (*View, []Session) {
 		}, uint64(i))
 	}
 	for i := 1; i <= shards; i++ {
-		promised := &metapb.Shard{Id: uint64(i), Range: &metapb.HashRange{}, Version: 1, Generation: 1}
+		record := &metapb.Shard{Id: uint64(i), Range: &metapb.HashRange{}, Version: 1, Generation: 1}
 		var peers []*metapb.Peer
 		for j := range 3 {
 			on := ident.StoreID((i+j)%stores + 1)
-			promised.Stores = append(promised.Stores, uint64(on))
+			record.Stores = append(record.Stores, uint64(on))
 			peers = append(peers, &metapb.Peer{Id: uint64(ident.NewPeerID(on, 1, uint64(i))), Store: uint64(on), Role: metapb.PeerRole_PEER_ROLE_VOTER})
 		}
-		v.PromiseShard(promised, now)
+		v.PromiseShard(record, now)
 		for _, p := range peers {
 			reports[p.Store] = append(reports[p.Store], &pdpb.ReplicaReport{
 				Shard: uint64(i), Peer: p.Id, State: pdpb.ReplicaState_REPLICA_STATE_RUNNING, Epoch: &metapb.Epoch{Generation: 1, Version: 1},

@@ -29,7 +29,7 @@ func TestAPictureShowsWhatPlacementNeeds(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	sh := p.Shard(1)
-	if sh.Leader != ident.PeerID(reserved(1, 1).Peer) || sh.Bytes != 77 || sh.Conf != 1 || sh.Joint || sh.Barred != "" || len(sh.Hosts) != 3 {
+	if sh.Leader != ident.PeerID(reserved(1, 1).Peer) || sh.Bytes != 77 || sh.Conf != 1 || sh.Joint || sh.Blocked != "" || len(sh.Hosts) != 3 {
 		t.Errorf("shard 1 is %+v", sh)
 	}
 	for store, want := range map[ident.StoreID]bool{1: true, 2: true, 3: false} {
@@ -70,7 +70,7 @@ func TestAPictureOfSilence(t *testing.T) {
 
 // A machine was restarted, and with its memory its replicas lost their names. How
 // long it was away says nothing of how long they will need to get new ones.
-func TestANameIsMissedOnlyWhileItsStoreIsThere(t *testing.T) {
+func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {
 	w := painted(t)
 	look := func(seconds int, reporting ...int) time.Duration {
 		for range seconds {
@@ -111,7 +111,7 @@ func TestNothingIsPlannedOnAnEtcdThatForgot(t *testing.T) {
 	r := running(2, 2, 2, 9)
 	r.Epoch.Generation = 2 // only generation 1 was promised
 	w.report(2, false, r)
-	if p := w.Picture(w.now); p.Settled || p.Obstacle == "" || p.Shard(2).Barred == "" {
+	if p := w.Picture(w.now); p.Settled || p.Obstacle == "" || p.Shard(2).Blocked == "" {
 		t.Errorf("settled %v, %q", p.Settled, p.Obstacle)
 	}
 }
@@ -122,30 +122,30 @@ func TestANewTermSettlesWhenAllHaveReportedOrHadTheTime(t *testing.T) {
 	w.form()
 	young := New(0xc1, w.settings, 10, w.now)
 	for i := 1; i <= 3; i++ {
-		young.PromiseStore(w.stores[ident.StoreID(i)].promised, uint64(i))
+		young.PromiseStore(w.stores[ident.StoreID(i)].record, uint64(i))
 	}
 	for _, sh := range w.sortedShards() {
-		young.PromiseShard(sh.promised, w.now)
+		young.PromiseShard(sh.record, w.now)
 	}
 	young.PromiseFounded()
-	if p := young.Picture(w.now); p.Settled || p.Shard(1).Barred == "" {
+	if p := young.Picture(w.now); p.Settled || p.Shard(1).Blocked == "" {
 		t.Errorf("settled at once: %+v", p)
 	}
-	if p := young.Picture(w.now.Add(settleTime + time.Second)); !p.Settled || p.Shard(1).Barred == "" {
+	if p := young.Picture(w.now.Add(settleTime + time.Second)); !p.Settled || p.Shard(1).Blocked == "" {
 		t.Errorf("after a while: %+v", p)
 	}
 	for i := 1; i <= 3; i++ {
 		session, _ := young.Connect(identity(i, 1))
 		_ = young.Hear(session, &pdpb.StoreReport{Full: true, Replicas: list(running(1, i, 1, 1))}, w.now)
 	}
-	if p := young.Picture(w.now); !p.Settled || p.Shard(1).Barred != "" {
+	if p := young.Picture(w.now); !p.Settled || p.Shard(1).Blocked != "" {
 		t.Errorf("after all reports: %+v", p)
 	}
 }
 
-func TestLabelsThatAPersonGaveCount(t *testing.T) {
+func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 	w := newWorld(t)
-	record := proto.CloneOf(w.stores[1].promised)
+	record := proto.CloneOf(w.stores[1].record)
 	record.Labels = map[string]string{"zone": "a", "rack": "1"}
 	record.GivenLabels = map[string]string{"zone": "b", "rack": "", "host": "h"}
 	weight := 0.0
@@ -157,7 +157,7 @@ func TestLabelsThatAPersonGaveCount(t *testing.T) {
 		t.Errorf("store 1 is %+v", s)
 	}
 	if w.Picture(w.now).Store(2).Weight != 1 {
-		t.Error("a store has no weight unless a person gave it one")
+		t.Error("a store has no weight unless an administrator gave it one")
 	}
 }
 
@@ -181,7 +181,7 @@ func TestAStoreThatComesAndGoesIsUnsteadyForAWhile(t *testing.T) {
 }
 
 // Each time it loses what it leads, though its stream does not end.
-func TestAStoreThatStandsStillNowAndThenIsUnsteady(t *testing.T) {
+func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 	w := newWorld(t)
 	runs := func(seconds int) (unsteady bool) {
 		for range seconds {
@@ -193,19 +193,19 @@ func TestAStoreThatStandsStillNowAndThenIsUnsteady(t *testing.T) {
 	runs(61)
 	for range 3 {
 		if runs(5) {
-			t.Fatal("unsteady after it stood still once or twice")
+			t.Fatal("unsteady after it was unresponsive once or twice")
 		}
 		w.pass(3 * time.Second)
 	}
 	if !runs(1) {
-		t.Error("steady, though it stood still three times in 24 s")
+		t.Error("steady, though it was unresponsive three times in 24 s")
 	}
 	if runs(61) {
 		t.Error("unsteady for ever")
 	}
 }
 
-// A person may have the driver wait longer before a store counts as disconnected.
+// An administrator may have the driver wait longer before a store counts as disconnected.
 func TestASilentStoreIsNotSaidToBeUp(t *testing.T) {
 	w := newWorld(t)
 	w.form()
@@ -233,7 +233,7 @@ func TestAStoreWhoseStreamEndedIsGivenNothing(t *testing.T) {
 	if !w.Picture(w.now).Store(2).Absent {
 		t.Error("not absent")
 	}
-	if !w.stores[2].told {
+	if !w.stores[2].hasFullReport {
 		t.Error("what it told is forgotten, and it may be all that is known of a sealed shard")
 	}
 }
@@ -291,17 +291,17 @@ func TestTrafficIsWhatTheLeaderCounts(t *testing.T) {
 	if sh := w.Picture(w.now).Shard(1); sh.Writes < 450 || sh.Writes > 550 || sh.Reads < 900 || sh.Reads > 1100 {
 		t.Errorf("%v writes/s, %v reads/s", sh.Writes, sh.Reads)
 	}
-	r := running(1, 1, 1, 1) // its process began anew
+	r := running(1, 1, 1, 1) // its process restarted
 	w.pass(time.Second)
 	w.report(1, false, r)
 	if sh := w.Picture(w.now).Shard(1); sh.Writes > 550 {
-		t.Errorf("%v writes/s after the counters began anew", sh.Writes)
+		t.Errorf("%v writes/s after the counters restarted", sh.Writes)
 	}
 }
 
 func TestARemovedStoreIsNotHeardAnyMore(t *testing.T) {
 	w := newWorld(t)
-	record := proto.CloneOf(w.stores[3].promised)
+	record := proto.CloneOf(w.stores[3].record)
 	record.State = metapb.StoreState_STORE_STATE_REMOVED
 	w.PromiseStore(record, 100)
 	if err := w.Hear(w.sessions[3], &pdpb.StoreReport{Full: true}, w.now); err == nil {
@@ -316,14 +316,14 @@ func TestARemovedStoreIsNotHeardAnyMore(t *testing.T) {
 }
 
 // Orders that placement wants go beside those that follow from promises, and
-// not after the shard was formed anew.
+// not after the shard was recovered.
 func TestWhatPlacementOrdersIsSent(t *testing.T) {
 	w := painted(t)
-	order := &pdpb.Order{Shard: w.shards[1].promised, Step: &pdpb.Order_RaiseFence{RaiseFence: &pdpb.RaiseFence{}}}
+	order := &pdpb.Order{Shard: w.shards[1].record, Step: &pdpb.Order_RaiseFence{RaiseFence: &pdpb.RaiseFence{}}}
 	w.Order(map[ident.StoreID][]*pdpb.Order{1: {order}})
 	w.wants(w.orders(1), "RaiseFence 1")
 	w.wants(w.orders(2), "")
-	next := proto.CloneOf(w.shards[1].promised)
+	next := proto.CloneOf(w.shards[1].record)
 	next.Generation = 2
 	w.PromiseShard(next, w.now)
 	for _, o := range w.Orders(w.sessions[1]) {

@@ -1,13 +1,14 @@
-// Package cluster is what the placement driver believes: which stores live,
-// which replicas they run, who leads each shard. A View joins that with the
-// promises it was given and answers what follows: routes, orders, formations
-// that are due, how the cluster is and what a person should know.
+// Package cluster holds the placement driver's soft state: live stores, their replicas and the
+// leader of each shard. A View combines store reports (reports.go) with the records in etcd,
+// which the API calls promises. From them it derives routes (routes.go), instructions to
+// stores (forming.go, moving.go), recovery decisions (outage.go, reforming.go) and health
+// issues (findings.go). A shard's first generation is formed like a recovered one, from base 0
+// (R20).
 //
-// It is pure: no goroutine, clock, lock or I/O. Time comes in as an argument.
-// Its owner serialises all calls. A View lives for one term of leadership and
-// starts knowing nothing but promises, so whatever it says about replicas rests
-// on reports of this term.
+// It is pure: no goroutine, clock, lock or I/O. Time is an argument, and the owner serialises
+// all calls. A View lasts one leadership term and starts with the records only, so all it
+// knows about replicas was reported in this term.
 //
-// It must not import pd/meta: a promise reaches it as a message of proto/metapb
-// once it is safe in etcd.
+// It must not import pd/meta: it receives a record as a proto/metapb message once etcd has
+// stored it.
 package cluster

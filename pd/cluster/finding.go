@@ -7,10 +7,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Finding is something that a person should know.
+// Finding is an issue that cluster health reports.
 type Finding struct {
 	What string
-	// Todo is what a person must do. Empty: nothing, it passes by itself.
+	// Todo is the required action; empty if the issue resolves itself.
 	Todo string
 	// Outage: some keys cannot be read or written meanwhile.
 	Outage bool
@@ -26,14 +26,13 @@ func (f Finding) String() string {
 
 func found(format string, args ...any) Finding { return Finding{What: fmt.Sprintf(format, args...)} }
 
-// do says what a person must do about it.
+// do sets the required action.
 func (f Finding) do(format string, args ...any) Finding {
 	f.Todo = fmt.Sprintf(format, args...)
 	return f
 }
 
-// Tell adds findings to a status: first outages, then what a person must do,
-// then what passes by itself.
+// Tell adds issues to a status: outages first, then those that require action, then the rest.
 func Tell(status *pdpb.ClusterStatusResponse, findings []Finding) {
 	rank := func(f *pdpb.Finding) int {
 		switch {

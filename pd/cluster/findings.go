@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// patience is how long a thing may last before it is worth a sentence:
-	// longer than an election and a report take.
-	patience = 5 * time.Second
-	// maxFindings bounds what a person has to read.
+	// reportAfter is how long a condition must last to be reported: longer than an election and a
+	// heartbeat take.
+	reportAfter = 5 * time.Second
+	// maxFindings bounds the length of the list.
 	maxFindings = 50
 )
 
-// Findings says what a person must know or do. None means nothing.
+// Findings returns the cluster's current issues.
 func (v *View) Findings(now time.Time) []Finding {
 	var all []Finding
 	all = append(all, v.findForeign(now)...)
@@ -41,7 +41,7 @@ func (v *View) Findings(now time.Time) []Finding {
 	return all
 }
 
-// findUnheard says that what is told of stores and shards is not all yet.
+// findUnheard reports that a new leader still waits for the first heartbeats.
 func (v *View) findUnheard(now time.Time) []Finding {
 	if !v.takingOver(now) {
 		return nil
@@ -56,15 +56,14 @@ func (v *View) findAhead() []Finding {
 	for _, sh := range v.sortedShards() {
 		if sh.ahead() {
 			all = append(all, found(
-				"shard %v runs in generation %d, but only generation %d was promised: etcd was restored from an old copy; nothing is ordered for the shard",
-				sh.id(), sh.belief.reign.generation, sh.promised.Generation).do("restore the newest copy of etcd"))
+				"shard %v runs in generation %d, but etcd records only generation %d: etcd was restored from an old copy; the shard is not scheduled",
+				sh.id(), sh.leaderView.leaderTerm.generation, sh.record.Generation).do("restore the newest copy of etcd"))
 		}
 	}
 	return all
 }
 
-// findLeaderless finds shards that nobody leads, those together for which the
-// same is the cause.
+// findLeaderless reports shards without a leader, grouped by cause.
 func (v *View) findLeaderless(now time.Time) []Finding {
 	type outage struct {
 		first   *shard
@@ -100,17 +99,17 @@ func (v *View) findLeaderless(now time.Time) []Finding {
 	return all
 }
 
-// leaderless reports whether nobody has led a shard for a while. While a driver
-// takes over, only what all stores of the shard told can say so.
+// leaderless reports whether a shard has had no leader for a while. During a driver's takeover
+// this needs reports from all stores of the shard.
 func (v *View) leaderless(sh *shard, now time.Time) bool {
-	if sh.promised.Generation == 0 || now.Sub(sh.lastLed) <= patience || v.led(sh, now) {
+	if sh.record.Generation == 0 || now.Sub(sh.lastLed) <= reportAfter || v.led(sh, now) {
 		return false
 	}
 	unheard := func(id uint64) bool { s := v.stores[ident.StoreID(id)]; return s != nil && v.unheard(s, now) }
-	return !slices.ContainsFunc(sh.promised.Stores, unheard)
+	return !slices.ContainsFunc(sh.record.Stores, unheard)
 }
 
-// whyLeaderless says why a shard has no leader, and what a person can do.
+// whyLeaderless returns the cause and the remedy.
 func (v *View) whyLeaderless(sh *shard, now time.Time) (why, todo string) {
 	if why, todo := v.whyDown(sh, now); why != "" {
 		return why, todo
@@ -161,13 +160,13 @@ const lossShown = 24 * time.Hour
 func (v *View) findLosses(now time.Time) []Finding {
 	var all []Finding
 	for _, sh := range v.sortedShards() {
-		f := sh.promised.GetFormation()
+		f := sh.record.GetFormation()
 		ago := now.Sub(time.UnixMilli(int64(f.GetAtMs())))
 		if f.GetLoss() == "" || ago > lossShown {
 			continue
 		}
-		all = append(all, found("shard %v was formed anew %s ago, in generation %d from index %d: %s",
-			sh.id(), inWords(ago), f.Generation, f.BaseIndex, f.Loss).do("have those who wrote last look whether it is there"))
+		all = append(all, found("shard %v was recovered %s ago, in generation %d from index %d: %s",
+			sh.id(), inWords(ago), f.Generation, f.BaseIndex, f.Loss).do("check that the last writes of your applications are present"))
 	}
 	return all
 }
@@ -180,7 +179,7 @@ func (v *View) findWaiting(now time.Time) []Finding {
 	running, registered, wanted := len(founders), len(v.StoreIDs()), int(v.settings.GetInitialStores())
 	if need, cramped := v.Cramped(founders); running >= wanted && len(cramped) > 0 {
 		return []Finding{found("the first %d shards would put %d replicas on a store, and %s will not take so many",
-			v.settings.GetShards(), need, storesInWords(cramped)).do("start more stores, or these with a greater --max-replicas")}
+			v.settings.GetShards(), need, storesInWords(cramped)).do("start more stores, or restart these with a higher --max-replicas")}
 	}
 	f := found("waiting for stores: %d of %d have registered", registered, wanted)
 	if running < registered {
@@ -192,23 +191,23 @@ func (v *View) findWaiting(now time.Time) []Finding {
 	return []Finding{f.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}
 }
 
-// findIdle tells of stores that report but do not do as ordered. A store has
-// some time for that after each change of the shard and after it connects.
+// findIdle reports connected stores that do not carry out their instructions. The grace period
+// restarts when the shard changes or the store connects.
 func (v *View) findIdle(now time.Time) []Finding {
 	waiting := map[ident.StoreID]int{}
 	for _, sh := range v.shards {
-		if now.Sub(sh.updatedAt) <= patience {
+		if now.Sub(sh.updatedAt) <= reportAfter {
 			continue
 		}
-		for _, id := range sh.promised.Stores {
-			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && !s.absent && now.Sub(s.toldAt) > patience && sh.order(s) != nil {
+		for _, id := range sh.record.Stores {
+			if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && !s.absent && now.Sub(s.toldAt) > reportAfter && sh.order(s) != nil {
 				waiting[s.id()]++
 			}
 		}
 	}
 	var all []Finding
 	for _, id := range slices.Sorted(maps.Keys(waiting)) {
-		all = append(all, found("%s for store %v to set up its replicas as ordered",
+		all = append(all, found("%s for store %v to set up its replicas",
 			plural.Choose(waiting[id], "shard waits", "shards wait"), id).do("look at its log"))
 	}
 	return all
@@ -249,8 +248,8 @@ func replicasInWords(of []ident.ShardID) string {
 func (v *View) findSharedAddresses() []Finding {
 	at := map[string][]ident.StoreID{}
 	for _, s := range v.sortedStores() {
-		if s.promised.State != metapb.StoreState_STORE_STATE_REMOVED {
-			at[s.promised.Addr] = append(at[s.promised.Addr], s.id())
+		if s.record.State != metapb.StoreState_STORE_STATE_REMOVED {
+			at[s.record.Addr] = append(at[s.record.Addr], s.id())
 		}
 	}
 	var all []Finding
@@ -267,7 +266,7 @@ func stateWord(s metapb.StoreState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "STORE_STATE_"))
 }
 
-// storesInWords joins ids as people do: "store 2", "stores 2 and 3", "stores 1, 2
+// storesInWords joins ids as users do: "store 2", "stores 2 and 3", "stores 1, 2
 // and 3".
 func storesInWords(ids []ident.StoreID) string {
 	if len(ids) == 1 {

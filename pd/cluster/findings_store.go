@@ -14,15 +14,15 @@ func (v *View) findStores(now time.Time) []Finding {
 	var all []Finding
 	for _, s := range v.sortedStores() {
 		switch {
-		case s.promised.State == metapb.StoreState_STORE_STATE_REMOVED:
+		case s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
 		case s.lastReport.IsZero() && !s.joined.IsZero():
 			all = append(all, v.findStarting(s, now)...)
 		case v.unheard(s, now):
-		case s.absent || v.silence(s, now) > patience:
+		case s.absent || v.silence(s, now) > reportAfter:
 			all = append(all, v.missing(s, now))
 		default:
 			for _, p := range s.stats.GetProblems() {
-				all = append(all, Finding{What: fmt.Sprintf("store %v at %s: %s", s.id(), s.promised.Addr, p.What), Todo: p.Todo})
+				all = append(all, Finding{What: fmt.Sprintf("store %v at %s: %s", s.id(), s.record.Addr, p.What), Todo: p.Todo})
 			}
 		}
 	}
@@ -32,9 +32,9 @@ func (v *View) findStores(now time.Time) []Finding {
 // findStarting reports a new store that has registered and not reported yet.
 func (v *View) findStarting(s *store, now time.Time) []Finding {
 	silence := v.silence(s, now)
-	f := found("store %v at %s registered %s ago and has not reported yet", s.id(), s.promised.Addr, inWords(silence))
+	f := found("store %v at %s registered %s ago and has not reported yet", s.id(), s.record.Addr, inWords(silence))
 	switch {
-	case silence > patience:
+	case silence > reportAfter:
 		f = f.do("its log says whether its start failed; start it again, or `miructl store remove %v`", s.id())
 	case !v.founded:
 		return nil // findWaiting counts it
@@ -56,7 +56,7 @@ func (v *View) missing(s *store, now time.Time) Finding {
 	case s.absent:
 		word = "disconnected"
 	}
-	f := found("store %v at %s is %s %s", s.id(), s.promised.Addr, word, since).
+	f := found("store %v at %s is %s %s", s.id(), s.record.Addr, word, since).
 		do("is it running, and can it reach this placement driver?")
 	separator := " "
 	for _, p := range s.stats.GetProblems() {

@@ -90,11 +90,11 @@ func TestAStoreHasTimeToFollowAMoveOfAnOldShard(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.passReporting(time.Hour)
-	w.PromiseShard(proto.CloneOf(w.shards[1].promised), w.now)
+	w.PromiseShard(proto.CloneOf(w.shards[1].record), w.now)
 	w.report(3, false, reserved(1, 3))
 	w.wantsFindings()
 	w.passReporting(6 * time.Second)
-	w.wantsFindings("1 shard waits for store 3 to set up its replicas as ordered: look at its log")
+	w.wantsFindings("1 shard waits for store 3 to set up its replicas: look at its log")
 }
 
 func TestARemovedStoreIsListedWithoutReplicas(t *testing.T) {

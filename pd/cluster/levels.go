@@ -108,7 +108,7 @@ func (v *View) FoundingLevel(founders []ident.StoreID) level.Level {
 func (v *View) processes(now time.Time) []Process {
 	all, running := slices.Clone(v.levels.drivers), v.Founders(now)
 	for _, id := range v.StoreIDs() {
-		p := Process{Name: fmt.Sprintf("store %v", id), Start: v.stores[id].promised.Boot}
+		p := Process{Name: fmt.Sprintf("store %v", id), Start: v.stores[id].record.Boot}
 		if slices.Contains(running, id) {
 			p.Newest = v.stores[id].newest
 		}
@@ -148,13 +148,13 @@ func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
 
 // shardLevel is the highest level that a replica of the current generation has applied.
 func (v *View) shardLevel(sh *shard) level.Level {
-	l := level.Of(sh.promised.GetFormation().GetLevel())
-	for _, id := range sh.promised.Stores {
+	l := level.Of(sh.record.GetFormation().GetLevel())
+	for _, id := range sh.record.Stores {
 		s := v.stores[ident.StoreID(id)]
 		if s == nil {
 			continue
 		}
-		if r := s.replicas[sh.id()]; r.GetEpoch().GetGeneration() == sh.promised.Generation {
+		if r := s.replicas[sh.id()]; r.GetEpoch().GetGeneration() == sh.record.Generation {
 			l = max(l, level.Of(r.GetLevel()))
 		}
 	}

@@ -9,23 +9,23 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A store comes into a shard and leaves it in steps (R23), each of which the
-// next leader can take up from promises and reports alone:
+// A store joins and leaves a shard in steps (R23). The next leader can resume each from
+// records and reports alone. S is the shard's set of allowed stores.
 //
-//	promise  the store is in S, before anybody is told
+//	record   the store is in S, before any instruction
 //	Create   it has a replica without data, which waits; what it still had of an
 //	         earlier generation is gone
 //	Change   the group takes it in, and another out; under a fence
-//	MayLeave the other has left for good: no order that is still on its way can
+//	MayLeave the other has left permanently: no instruction in flight can
 //	         bring it back, and no voter can forget that it left
-//	promise  it is not in S
+//	record   it is not in S
 //	Discard  its data goes
 //
-// Create and Discard follow from promises, so Orders has them. Who shall come
-// and go is decided elsewhere.
+// Orders derives Create and Discard from the records. The schedulers decide which stores join
+// and leave.
 
-// NextFence returns a fence greater than all that were given before, in this
-// term or an earlier one. Every change is ordered under a new one.
+// NextFence returns a fence higher than all earlier ones of any term. Every membership change
+// gets a new one.
 func (v *View) NextFence() *metapb.Fence {
 	v.fences++
 	return &metapb.Fence{Term: v.revision, Number: v.fences}
@@ -39,41 +39,37 @@ func below(f, fence *metapb.Fence) bool {
 	return f.GetNumber() < fence.GetNumber()
 }
 
-// orderOfMove is what follows from S for a store of a shard that runs, once the
-// shard's leader has told that the store is no member. Both orders may cost the
-// store what it has of the shard, and S alone does not say that it may go: if
-// etcd was restored from an old copy, S may lack a member; and a member that is
-// about to be sealed reports nothing for a moment.
+// orderOfMove derives Create or Discard from S, once the shard's leader has reported that the
+// store is not a member. Both may delete data, so S alone is not enough: a restored etcd may
+// lack a member, and a member that is about to be sealed briefly reports nothing.
 func (sh *shard) orderOfMove(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
-	leaderTold := sh.belief.conf.generation == sh.promised.Generation
-	member := peerOn(sh.belief.peers, s.id()) != nil
+	leaderTold := sh.leaderView.conf.generation == sh.record.Generation
+	member := peerOn(sh.leaderView.peers, s.id()) != nil
 	switch {
-	case sh.promised.Generation == 0 || member || !leaderTold:
+	case sh.record.Generation == 0 || member || !leaderTold:
 	case sh.mayHost(s.id()) && (r == nil || !sh.entered(r)):
-		return &pdpb.Order{Shard: sh.promised, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
+		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 	case !sh.mayHost(s.id()) && r != nil:
-		return &pdpb.Order{Shard: sh.promised, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: r.Peer}}}
+		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: r.Peer}}}
 	}
 	return nil
 }
 
-// Waits reports whether a replica waits to be taken in by a shard's group. One
-// that waits in an earlier generation, because the order that created it came
-// late, hears nobody: as a member it would be dead.
-func Waits(r *pdpb.ReplicaReport, promised *metapb.Shard) bool {
-	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_WAITING && r.GetEpoch().GetGeneration() == promised.Generation
+// Waits reports whether a replica waits to join the shard's group. One that a late instruction
+// created in an earlier generation does not count: it would receive no messages.
+func Waits(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
+	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_WAITING && r.GetEpoch().GetGeneration() == record.Generation
 }
 
-// admission passes on to the shard's leader what a new name asks. It asks the
-// members that it knows (R7), and those may all have left while its store was
-// away.
+// admission relays a rejoin request to the shard's leader. The replica asks the members that
+// it knows (R7), but all may have left while its store was down.
 func (v *View) admission(sh *shard, s *store) *pdpb.Order {
-	if sh.sealing() || sh.belief.leader.Store() != s.id() {
+	if sh.sealing() || sh.leaderView.leader.Store() != s.id() {
 		return nil
 	}
-	for _, p := range sh.belief.peers {
+	for _, p := range sh.leaderView.peers {
 		other := v.stores[ident.StoreID(p.Store)]
-		if other == nil || !other.told {
+		if other == nil || !other.hasFullReport {
 			continue
 		}
 		r := other.replicas[sh.id()]
@@ -82,8 +78,8 @@ func (v *View) admission(sh *shard, s *store) *pdpb.Order {
 		default:
 			continue
 		}
-		if r.Peer > p.Id && r.GetEpoch().GetGeneration() == sh.promised.Generation {
-			return &pdpb.Order{Shard: sh.promised, Step: &pdpb.Order_Admit{Admit: &pdpb.Admit{Peer: r.Peer}}}
+		if r.Peer > p.Id && r.GetEpoch().GetGeneration() == sh.record.Generation {
+			return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Admit{Admit: &pdpb.Admit{Peer: r.Peer}}}
 		}
 	}
 	return nil
@@ -105,64 +101,63 @@ func joint(peers []*metapb.Peer) bool {
 // there is none.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
-// MayLeave says why a store must stay in the shard's S for now; nil if it may
-// leave. The fence must have been given in this term, after the last order that
-// could make the store a member.
+// MayLeave returns why a store must stay in the shard's S, or nil. The fence must be of this
+// term and later than any instruction that could add the store.
 func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.Fence) error {
 	sh := v.shards[id]
 	if sh == nil {
 		return fmt.Errorf("there is no shard %v", id)
 	}
-	return MayLeave(sh.promised, leaving, fence, sh.belief.leader.Store(), v.reportsOf(id))
+	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), v.reportsOf(id))
 }
 
 // reportsOf are the reports of a shard in this term.
 func (v *View) reportsOf(id ident.ShardID) Reports {
 	return func(store ident.StoreID) *pdpb.ReplicaReport {
-		if s := v.stores[store]; s != nil && s.told {
+		if s := v.stores[store]; s != nil && s.hasFullReport {
 			return s.replicas[id]
 		}
 		return nil
 	}
 }
 
-// MayLeave judges by what the shard's leader and the voters of its
-// configuration reported (R23). A store is let go when
+// MayLeave decides from the reports of the shard's leader and voters (R23). A store may leave
+// when
 //
 //   - the leader has applied a settled configuration without it, at or behind
 //     the fence: whatever was ordered before cannot bring it back;
 //   - every voter has applied that configuration and synced it: however the
-//     shard is formed anew, it knows that the store has left.
+//     shard is recovered, it knows that the store has left.
 //
 // Only then may its data go.
-func MayLeave(promised *metapb.Shard, leaving ident.StoreID, fence *metapb.Fence, leader ident.StoreID, reports Reports) error {
+func MayLeave(record *metapb.Shard, leaving ident.StoreID, fence *metapb.Fence, leader ident.StoreID, reports Reports) error {
 	l := reports(leader)
 	switch {
 	case !leads(l):
-		return fmt.Errorf("shard %d has no leader that reports", promised.Id)
-	case l.GetEpoch().GetGeneration() != promised.Generation:
-		return fmt.Errorf("shard %d runs in generation %d, and %d is promised", promised.Id, l.GetEpoch().GetGeneration(), promised.Generation)
+		return fmt.Errorf("shard %d has no leader that reports", record.Id)
+	case l.GetEpoch().GetGeneration() != record.Generation:
+		return fmt.Errorf("shard %d runs in generation %d, but etcd records %d", record.Id, l.GetEpoch().GetGeneration(), record.Generation)
 	case below(l.Fence, fence):
-		return fmt.Errorf("shard %d has not heard of the fence %v yet, but of %v", promised.Id, fence, l.Fence)
+		return fmt.Errorf("shard %d has not applied the fence %v yet, only %v", record.Id, fence, l.Fence)
 	case joint(l.Peers):
-		return fmt.Errorf("the configuration of shard %d is joint", promised.Id)
+		return fmt.Errorf("the configuration of shard %d is joint", record.Id)
 	case peerOn(l.Peers, leaving) != nil:
-		return fmt.Errorf("store %v is a member of shard %d", leaving, promised.Id)
+		return fmt.Errorf("store %v is a member of shard %d", leaving, record.Id)
 	}
 	for _, p := range l.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER {
 			continue
 		}
-		if err := knowsForGood(p, l, reports(ident.StoreID(p.Store))); err != nil {
-			return fmt.Errorf("shard %d: %w", promised.Id, err)
+		if err := checkConfSynced(p, l, reports(ident.StoreID(p.Store))); err != nil {
+			return fmt.Errorf("shard %d: %w", record.Id, err)
 		}
 	}
 	return nil
 }
 
-// knowsForGood says what a voter lacks to remember the leader's configuration
-// whatever happens to its machine.
-func knowsForGood(p *metapb.Peer, l, r *pdpb.ReplicaReport) error {
+// checkConfSynced returns an error unless a voter has applied and synced the leader's
+// configuration.
+func checkConfSynced(p *metapb.Peer, l, r *pdpb.ReplicaReport) error {
 	name := ident.PeerID(p.Id)
 	switch {
 	case r.GetPeer() != p.Id || r.GetState() != pdpb.ReplicaState_REPLICA_STATE_RUNNING:

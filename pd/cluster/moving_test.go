@@ -14,7 +14,7 @@ import (
 
 // moved is a group of stores 1, 2 and 4 that store 3 has left at index 20.
 func moved() (*metapb.Shard, map[ident.StoreID]*pdpb.ReplicaReport) {
-	promised := &metapb.Shard{Id: 1, Version: 1, Generation: 1, Stores: []uint64{1, 2, 3, 4}}
+	record := &metapb.Shard{Id: 1, Version: 1, Generation: 1, Stores: []uint64{1, 2, 3, 4}}
 	reports := map[ident.StoreID]*pdpb.ReplicaReport{}
 	for _, s := range []int{1, 2, 4} {
 		r := running(1, s, 1, 7)
@@ -23,7 +23,7 @@ func moved() (*metapb.Shard, map[ident.StoreID]*pdpb.ReplicaReport) {
 		r.Fence = &metapb.Fence{Term: 9, Number: 3}
 		reports[ident.StoreID(s)] = r
 	}
-	return promised, reports
+	return record, reports
 }
 
 func TestAStoreLeavesWhenNothingCanBringItBack(t *testing.T) {
@@ -35,7 +35,7 @@ func TestAStoreLeavesWhenNothingCanBringItBack(t *testing.T) {
 	}{
 		{"all is done", func(*metapb.Shard, map[ident.StoreID]*pdpb.ReplicaReport) {}, ""},
 		{"the leader does not report", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) { delete(r, 1) }, "no leader"},
-		{"another generation is promised", func(s *metapb.Shard, _ map[ident.StoreID]*pdpb.ReplicaReport) { s.Generation = 2 }, "2 is promised"},
+		{"another generation is promised", func(s *metapb.Shard, _ map[ident.StoreID]*pdpb.ReplicaReport) { s.Generation = 2 }, "etcd records 2"},
 		{"an earlier order may come", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) { r[1].Fence.Number = 2 }, "fence"},
 		{"an earlier term's order may come", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) {
 			r[1].Fence = &metapb.Fence{Term: 8, Number: 30}
@@ -55,9 +55,9 @@ func TestAStoreLeavesWhenNothingCanBringItBack(t *testing.T) {
 		{"the leader has not synced it", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) { r[1].Durable = 19 }, "not synced"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			promised, reports := moved()
-			c.spoil(promised, reports)
-			err := MayLeave(promised, 3, fence, 1, func(id ident.StoreID) *pdpb.ReplicaReport { return reports[id] })
+			record, reports := moved()
+			c.spoil(record, reports)
+			err := MayLeave(record, 3, fence, 1, func(id ident.StoreID) *pdpb.ReplicaReport { return reports[id] })
 			if c.why == "" && err != nil || c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why)) {
 				t.Errorf("got %v, want %q", err, c.why)
 			}
@@ -74,7 +74,7 @@ func TestCreateAndDiscardFollowFromWhatIsPromised(t *testing.T) {
 	w.wants(w.orders(4), "")
 
 	promise := func(stores ...uint64) {
-		s := proto.CloneOf(w.shards[1].promised)
+		s := proto.CloneOf(w.shards[1].record)
 		s.Stores = stores
 		w.PromiseShard(s, w.now)
 	}
@@ -99,8 +99,8 @@ func TestCreateAndDiscardFollowFromWhatIsPromised(t *testing.T) {
 }
 
 // A replica that waits in a generation which has ended would be a dead member. It
-// is made anew, and offered to nobody before.
-func TestWhatWaitsInAFormerGenerationIsMadeAnew(t *testing.T) {
+// is created again, and not offered to the group before.
+func TestAWaitingReplicaOfAnOldGenerationIsRecreated(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.register(4, 1)
@@ -109,7 +109,7 @@ func TestWhatWaitsInAFormerGenerationIsMadeAnew(t *testing.T) {
 	waiting.State = pdpb.ReplicaState_REPLICA_STATE_WAITING
 	waiting.Epoch = &metapb.Epoch{Generation: 1, Version: 1}
 
-	s := proto.CloneOf(w.shards[1].promised)
+	s := proto.CloneOf(w.shards[1].record)
 	s.Generation, s.Stores = 2, []uint64{1, 2, 3, 4}
 	s.Formation.Generation = 2
 	w.PromiseShard(s, w.now)
@@ -140,7 +140,7 @@ func TestAStoreThatLeftIsNotFormedAgain(t *testing.T) {
 	r := running(1, 1, 1, 1)
 	r.Peers, r.ConfIndex = r.Peers[:2], 2
 	w.report(1, false, r)
-	s := proto.CloneOf(w.shards[1].promised)
+	s := proto.CloneOf(w.shards[1].record)
 	s.Stores = []uint64{1, 2}
 	w.PromiseShard(s, w.now)
 	w.wants(w.orders(3), "Discard 1")
@@ -169,7 +169,7 @@ func TestAStoreIsSafeToStopWhileAMajorityStays(t *testing.T) {
 	for s := 1; s <= 3; s++ {
 		safe(s, "")
 	}
-	// Store 3 has lost its name for shard 1, and nobody has taken it in.
+	// Store 3 has lost its log of shard 1 and has not rejoined.
 	lost := running(1, 3, 0, 1)
 	lost.State, lost.Peer = pdpb.ReplicaState_REPLICA_STATE_JOINING, lost.Peer+100
 	w.report(3, false, lost)
@@ -214,7 +214,7 @@ func TestAStoreIsNotSafeToStopWhileAnotherCatchesUp(t *testing.T) {
 		t.Errorf("the store that lags: %v", err)
 	}
 	r := proto.CloneOf(w.stores[1].replicas[1])
-	r.Followers[1].Match = r.Commit - 10 // of great values, beyond the log all the same
+	r.Followers[1].Match = r.Commit - 10 // of large values, beyond the log all the same
 	r.NeedsSnapshot = []uint64{reserved(1, 3).Peer}
 	w.report(1, false, r)
 	if err := w.SafeToStop(2, w.now); err == nil || !strings.Contains(err.Error(), "shard 1") {

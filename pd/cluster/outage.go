@@ -11,22 +11,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A shard that lost most of its names at once elects nobody any more. What it
-// acknowledged lies in the applied states of its stores, so its generation is
-// ended, the greatest state is chosen, and a new generation begins there (R18 to
-// R22). Every step is a promise before it is an order:
+// A shard that lost most of its logs at once cannot elect a leader. Its acknowledged writes
+// are in the applied states of its stores, so recovery ends the generation and starts a new
+// one from the most advanced state (R18 to R22). Each step is recorded in etcd before stores
+// are instructed:
 //
 //	open     nothing is wrong, or nothing can be done
-//	sealing  every store of the shard is told to stop for good and to tell
+//	sealing  every store of the shard is told to stop permanently and report
 //	open     of the next generation: formed; or of the same: the attempt was
-//	         retired, and who was sealed may act again
+//	         retired, and sealed replicas may act again
 //
-// A driver that takes over reads where its predecessor was and goes on. What it
-// decides rests on seals, which are for ever, and on the promise that it read,
-// against which its own is compared; so two drivers that decide at once do no
-// harm.
+// A new leader resumes from the record. Decisions rest on seals, which are durable, and are
+// written by compare-and-swap, so two drivers that decide at once do no harm.
 
-// Timing says how long the view waits. Safety rests on none of it but Grace.
+// Timing holds the view's timeouts. Only Grace matters for safety.
 type Timing struct {
 	// Disconnected is how long a store is silent before it counts as such.
 	Disconnected time.Duration
@@ -39,7 +37,7 @@ type Timing struct {
 	// Grace is how long after the last seal a shard may be formed without one of
 	// its stores: more than two election timeouts, for the leases of the store.
 	Grace time.Duration
-	// Patience is how long a minority stays sealed for nothing.
+	// Patience is how long a minority stays sealed before the attempt is retired.
 	Patience time.Duration
 }
 
@@ -51,8 +49,7 @@ var DefaultTiming = Timing{
 // SetTiming replaces the timing.
 func (v *View) SetTiming(t Timing) { v.timing = t }
 
-// Resolutions lists what shards without a majority should be promised next,
-// each as its whole next record.
+// Resolutions returns the next record of each shard whose recovery can advance.
 func (v *View) Resolutions(now time.Time) []*metapb.Shard {
 	var next []*metapb.Shard
 	for _, sh := range v.sortedShards() {
@@ -65,7 +62,7 @@ func (v *View) Resolutions(now time.Time) []*metapb.Shard {
 
 func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 	switch {
-	case sh.promised.Generation == 0 || sh.ahead():
+	case sh.record.Generation == 0 || sh.ahead():
 		return nil
 	case !sh.sealing():
 		if !v.outage(sh, now) {
@@ -76,7 +73,7 @@ func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 	if c := v.choose(sh, now); c.formation != nil {
 		return sh.reformed(c.formation)
 	}
-	if v.vain(sh, now) {
+	if v.shouldAbandon(sh, now) {
 		return sh.retired()
 	}
 	return nil
@@ -84,22 +81,22 @@ func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 
 // sealing reports whether the shard's generation is about to end.
 func (sh *shard) sealing() bool {
-	return sh.promised.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
+	return sh.record.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
 }
 
 // sealed is the record with which a new attempt begins.
 func (sh *shard) sealed(accepted *metapb.Recovery) *metapb.Shard {
-	next := proto.CloneOf(sh.promised)
+	next := proto.CloneOf(sh.record)
 	next.Seal = &metapb.Seal{
-		State: metapb.SealState_SEAL_STATE_SEALING, Attempt: sh.promised.GetSeal().GetAttempt() + 1, Recovery: accepted,
+		State: metapb.SealState_SEAL_STATE_SEALING, Attempt: sh.record.GetSeal().GetAttempt() + 1, Recovery: accepted,
 	}
 	return next
 }
 
 // retired is the record that ends an attempt without a formation.
 func (sh *shard) retired() *metapb.Shard {
-	next := proto.CloneOf(sh.promised)
-	next.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_OPEN, Attempt: sh.promised.Seal.Attempt}
+	next := proto.CloneOf(sh.record)
+	next.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_OPEN, Attempt: sh.record.Seal.Attempt}
 	return next
 }
 
@@ -124,41 +121,40 @@ func (v *View) outage(sh *shard, now time.Time) bool {
 		return false
 	}
 	answer := 0
-	for _, id := range sh.promised.Stores {
-		if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && s.told {
+	for _, id := range sh.record.Stores {
+		if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && s.hasFullReport {
 			answer++
 		}
 	}
-	return 2*answer > len(sh.promised.Stores) && v.leaderImpossible(sh, now)
+	return 2*answer > len(sh.record.Stores) && v.leaderImpossible(sh, now)
 }
 
-// leaderImpossible reports whether no configuration that anybody has applied
-// can elect a leader any more.
+// leaderImpossible reports whether no applied configuration can elect a leader.
 func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	known := false
-	for _, id := range sh.promised.Stores {
+	for _, id := range sh.record.Stores {
 		s := v.stores[ident.StoreID(id)]
-		if s == nil || !s.told {
+		if s == nil || !s.hasFullReport {
 			continue
 		}
 		r := s.replicas[sh.id()]
-		if !acts(r) || r.GetEpoch().GetGeneration() != sh.promised.Generation {
+		if !acts(r) || r.GetEpoch().GetGeneration() != sh.record.Generation {
 			continue
 		}
-		if known = true; v.mayStand(sh, r, now) && v.mayElect(sh, r, now) {
+		if known = true; v.mayCampaign(sh, r, now) && v.mayElect(sh, r, now) {
 			return false
 		}
 	}
 	return known
 }
 
-// mayStand reports whether anybody may stand for election in the configuration
-// that a replica has applied: itself if it is a voter there, or one that is not
-// heard from, and may have come no further. Others stand in their own.
-func (v *View) mayStand(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
+// mayCampaign reports whether a replica's applied configuration may have a candidate: the
+// replica itself if it votes there, or a silent voter, which may be no further. Others
+// campaign in their own configurations.
+func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
-		return votes && (p.Id == r.Peer || v.told(sh, p, now) == nil && v.alive(sh, p, now))
+		return votes && (p.Id == r.Peer || v.peerReport(sh, p, now) == nil && v.alive(sh, p, now))
 	})
 }
 
@@ -170,10 +166,9 @@ func acts(r *pdpb.ReplicaReport) bool {
 	return false
 }
 
-// mayElect reports whether both halves of the configuration that a replica has
-// applied have a majority of names that may still give a vote in it. What a
-// report says of an outgoing half is less than all; a name that is on its way
-// out stands for its store's.
+// mayElect reports whether both halves of a replica's applied configuration have a majority
+// that may still vote in it. Reports describe the outgoing half only in part: an outgoing
+// replica ID stands in for its store.
 func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	leaving := map[uint64]bool{}
 	for _, p := range r.Peers {
@@ -197,7 +192,7 @@ func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return incoming.majority() && outgoing.majority()
 }
 
-// tally counts names and those that may act.
+// tally counts replicas and those that may act.
 type tally struct{ all, alive int }
 
 func (t *tally) count(alive bool) {
@@ -213,45 +208,43 @@ func (t *tally) majority() bool { return 2*t.alive > t.all }
 // has in its log: it would refuse its vote to so short a log.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
 	if r.ConfPending && r.ConfInLog == 0 {
-		return false // nobody knows
+		return false // unknown
 	}
-	return v.told(sh, p, now).GetConfIndex() > max(r.ConfIndex, r.ConfInLog)
+	return v.peerReport(sh, p, now).GetConfIndex() > max(r.ConfIndex, r.ConfInLog)
 }
 
-// told is what a peer is heard to say of itself, nil if nothing.
-func (v *View) told(sh *shard, p *metapb.Peer, now time.Time) *pdpb.ReplicaReport {
+// peerReport returns a peer's own report, or nil.
+func (v *View) peerReport(sh *shard, p *metapb.Peer, now time.Time) *pdpb.ReplicaReport {
 	s := v.stores[ident.StoreID(p.Store)]
-	if !v.connected(s, now) || !s.told || s.replicas[sh.id()].GetPeer() != p.Id {
+	if !v.connected(s, now) || !s.hasFullReport || s.replicas[sh.id()].GetPeer() != p.Id {
 		return nil
 	}
 	return s.replicas[sh.id()]
 }
 
-// alive reports whether a name may still act: it does, or will when its store
-// is back, as far as anybody knows.
+// alive reports whether a replica ID is active, or may be when its store is back.
 func (v *View) alive(sh *shard, p *metapb.Peer, now time.Time) bool {
 	s := v.stores[ident.StoreID(p.Store)]
 	switch {
-	case s == nil || s.promised.State == metapb.StoreState_STORE_STATE_REMOVED:
+	case s == nil || s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
 		return false
 	case !v.connected(s, now):
 		return v.silence(s, now) < v.timing.Gone
-	case !s.told:
+	case !s.hasFullReport:
 		return true
 	}
 	r := s.replicas[sh.id()]
 	return r.GetPeer() == p.Id && r.GetState() != pdpb.ReplicaState_REPLICA_STATE_JOINING && !r.Retired
 }
 
-// vain reports whether an attempt should be given up: only a minority is sealed
-// after a long time, and the others do not answer. They may well have a leader
-// among them, whom the sealed ones could follow again.
-func (v *View) vain(sh *shard, now time.Time) bool {
-	if sh.promised.Seal.Recovery != nil || now.Sub(sh.sealingSince) < v.timing.Patience {
+// shouldAbandon reports whether only a minority is sealed after a long time and the others are
+// silent. They may have a leader that the sealed replicas could follow.
+func (v *View) shouldAbandon(sh *shard, now time.Time) bool {
+	if sh.record.Seal.Recovery != nil || now.Sub(sh.sealingSince) < v.timing.Patience {
 		return false
 	}
 	sealed, missing := v.collect(sh)
-	if 2*len(sealed) > len(sh.promised.Stores) {
+	if 2*len(sealed) > len(sh.record.Stores) {
 		return false
 	}
 	return slices.ContainsFunc(missing, func(id ident.StoreID) bool { return !v.connected(v.stores[id], now) })
@@ -262,13 +255,13 @@ func (v *View) vain(sh *shard, now time.Time) bool {
 func (sh *shard) isSealed(r *pdpb.ReplicaReport) bool {
 	seal := r.GetSealed()
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && sh.sealing() &&
-		seal.GetGeneration() == sh.promised.Generation && seal.GetAttempt() == sh.promised.Seal.Attempt
+		seal.GetGeneration() == sh.record.Generation && seal.GetAttempt() == sh.record.Seal.Attempt
 }
 
-// mayAct reports whether a sealed replica waits for nothing: its attempt was
-// retired, and no later generation was formed.
+// mayAct reports whether a sealed replica may resume: its attempt was retired, and no later
+// generation was formed.
 func (sh *shard) mayAct(r *pdpb.ReplicaReport) bool {
 	seal := r.GetSealed()
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && !sh.sealing() &&
-		seal.GetGeneration() >= sh.promised.Generation && seal.GetAttempt() <= sh.promised.GetSeal().GetAttempt()
+		seal.GetGeneration() >= sh.record.Generation && seal.GetAttempt() <= sh.record.GetSeal().GetAttempt()
 }

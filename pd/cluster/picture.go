@@ -7,15 +7,14 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Picture is the cluster at one moment, as far as placement depends on it.
-// Nobody changes a picture, so it may be read without the view's lock.
+// Picture is the state of the cluster that placement needs, at one moment. It is immutable and
+// may be read without the view's lock.
 type Picture struct {
 	At time.Time
-	// Revision numbers the term whose beliefs these are.
+	// Revision identifies the leadership term.
 	Revision uint64
-	// Settled: it may be planned on. Before every store that is not gone has
-	// reported in this term, what is missing may only not have been told yet.
-	// Obstacle says why it is not.
+	// Settled: schedulers may plan. Until every store that is not gone has reported in this term,
+	// the picture may be incomplete. Obstacle says why it is not settled.
 	Settled  bool
 	Obstacle string
 	// Stores and Shards are sorted by id.
@@ -31,20 +30,19 @@ type Picture struct {
 type StoreInfo struct {
 	ID    ident.StoreID
 	State metapb.StoreState
-	// Draining is promised, so it stands even while the state is down.
+	// Draining is recorded in etcd, so it holds even while the store is down.
 	Draining bool
 	Labels   map[string]string
 	// Weight is the store's share beside others: 2 carries twice what 1 does.
 	Weight float64
 
 	CapacityBytes, AvailableBytes uint64
-	// Replicas counts what the store reports, members of a group or not: each
-	// takes a column family. MaxReplicas is for how many it says to have room,
-	// zero if it does not say.
+	// Replicas counts all reported replicas, members or not: each takes a column family.
+	// MaxReplicas is the store's own limit, zero if it reports none.
 	Replicas, MaxReplicas int
 
-	// Unsteady: it came and went lately. Slow: its writes take far longer than
-	// the others'. Absent: its stream has ended, so it may be stopping.
+	// Unsteady: it is flapping. Slow: its writes take far longer than the others'. Absent: its
+	// stream has ended, so it may be stopping.
 	Unsteady, Slow, Absent bool
 	// DiskLow: as a leader it refuses writes that add data. LogBroken: its Raft log
 	// is full or gone.
@@ -62,13 +60,12 @@ type ShardInfo struct {
 	Conf  uint64
 	Joint bool
 	Peers []PeerInfo
-	// Hosts is S: every store that may host a voter (RECOVERY R23).
+	// Hosts are the allowed stores: all that may host a voter (S in R23).
 	Hosts []ident.StoreID
-	// Waiting are the names of replicas that wait, without data, for the group to
-	// take them in.
+	// Waiting are the IDs of empty replicas that wait to join the group.
 	Waiting []ident.PeerID
-	// Barred says why nothing may be planned for the shard, "" if it may.
-	Barred string
+	// Blocked says why nothing may be planned for the shard, "" if it may.
+	Blocked string
 
 	Bytes uint64
 	// Per second, as the leader counts them.
@@ -79,18 +76,17 @@ type ShardInfo struct {
 type PeerInfo struct {
 	ID   ident.PeerID
 	Role metapb.PeerRole
-	// Live: its store is connected and runs it under this name. Away is for how
-	// long the store has been connected without it.
+	// Live: its store is connected and runs a replica with this ID. Away is how long the store has
+	// been connected without it.
 	Live bool
 	Away time.Duration
 	// CaughtUp: it has applied about what the leader has committed.
 	CaughtUp bool
-	// Of a state that is on its way to it.
+	// Progress of an incoming snapshot.
 	ReceivedBytes, TotalBytes uint64
 }
 
-// NewPicture indexes the stores, which must be sorted by id. It is for those
-// who paint by hand; a view paints its own.
+// NewPicture indexes the stores, which must be sorted by id.
 func NewPicture(p Picture) *Picture {
 	if n := len(p.Stores); n > 0 {
 		p.place = make([]int32, p.Stores[n-1].ID+1)
@@ -144,8 +140,7 @@ func (p *Picture) Hosts() (n int) {
 	return n
 }
 
-// MayHost reports whether the store counts when it comes to how many replicas
-// there can be.
+// MayHost reports whether the store counts towards the possible number of replicas.
 func (s *StoreInfo) MayHost() bool { return !s.Gone() && !s.Draining && s.Weight > 0 }
 
 // Connected reports whether the store is heard from.

@@ -12,23 +12,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// When a shard cannot be formed anew without a risk, an operator may take the
-// risk (R24). Nobody else does: not the placement driver after some time, nor a
-// setting.
+// Only an administrator can force a recovery that may lose writes (R24). No timeout or setting
+// does.
 
-// chooseAccepted decides what follows from what is sealed and from an operator's
-// word. A majority must be sealed, or all others declared dead, so that the old
-// generation is over in any case: what may be lost is what the others alone have
-// applied.
-func (v *View) chooseAccepted(sh *shard, sealed []testimony, missing []ident.StoreID, now time.Time) choice {
-	dead := storeIDs(sh.promised.Seal.Recovery.DeadStores)
-	if why := v.inTheWay(sh, sealed, missing, dead, now); why != "" {
+// chooseAccepted decides a forced recovery. A majority must be sealed, or all others declared
+// dead, so that the old generation cannot continue. Writes that only the others have applied
+// are lost.
+func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.StoreID, now time.Time) choice {
+	dead := storeIDs(sh.record.Seal.Recovery.DeadStores)
+	if why := v.whyNotForced(sh, sealed, missing, dead, now); why != "" {
 		return choice{why: why}
 	}
-	base := slices.MaxFunc(sealed, testimony.compare)
+	base := slices.MaxFunc(sealed, sealReport.compare)
 	f, why := v.formAt(sh, base, sealed, dead, now)
 	if f != nil {
-		f.Loss = "an operator formed the shard anew although writes may be missing"
+		f.Loss = "an administrator forced the recovery although writes may be missing"
 		if len(missing) > 0 {
 			f.Loss += fmt.Sprintf(": what only %s had applied", storesInWords(missing))
 		}
@@ -36,44 +34,42 @@ func (v *View) chooseAccepted(sh *shard, sealed []testimony, missing []ident.Sto
 	return choice{f, why}
 }
 
-// inTheWay says what keeps even an operator from forming the shard; "" if
-// nothing does.
-func (v *View) inTheWay(sh *shard, sealed []testimony, missing, dead []ident.StoreID, now time.Time) string {
+// whyNotForced says why even a forced recovery must wait; "" if it need not.
+func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []ident.StoreID, now time.Time) string {
 	living := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return slices.Contains(dead, id) })
-	data := slices.ContainsFunc(sealed, func(t testimony) bool { return t.generation() > 0 })
+	data := slices.ContainsFunc(sealed, func(t sealReport) bool { return t.generation() > 0 })
 	switch wait := v.timing.Grace - now.Sub(sh.lastSeal); {
-	case 2*len(sealed) <= len(sh.promised.Stores) && len(living) > 0:
+	case 2*len(sealed) <= len(sh.record.Stores) && len(living) > 0:
 		return fmt.Sprintf("only %d of %d stores have stopped: the others may still act, unless they will never come back; then declare %s dead",
-			len(sealed), len(sh.promised.Stores), storesInWords(living))
+			len(sealed), len(sh.record.Stores), storesInWords(living))
 	case !data:
 		return "no store that answers has any state of the shard"
 	case wait > 0:
-		return fmt.Sprintf("the last seal is too young by %v", wait.Round(100*time.Millisecond))
+		return fmt.Sprintf("the grace period after the last seal ends in %v", wait.Round(100*time.Millisecond))
 	}
 	return ""
 }
 
-// Recovery says what an operator's word would do to a shard, what it may cost,
-// and what stands in its way. It changes nothing.
+// Recovery is a dry run of a forced recovery: its effect, possible loss and obstacle.
 func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *pdpb.RecoverShardResponse {
 	sh := v.shards[id]
 	if sh == nil {
 		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: fmt.Sprintf("there is no shard %v", id)}
 	}
 	r := &pdpb.RecoverShardResponse{
-		Shard: uint64(id), Generation: sh.promised.Generation, Attempt: sh.promised.GetSeal().GetAttempt(),
+		Shard: uint64(id), Generation: sh.record.Generation, Attempt: sh.record.GetSeal().GetAttempt(),
 	}
 	r.Obstacle = v.recoveryObstacle(sh, dead, now)
 	if r.Obstacle != "" {
 		return r
 	}
 	r.Statement = append(r.Statement, fmt.Sprintf("shard %v has had no leader in generation %d for %s",
-		id, sh.promised.Generation, inWords(now.Sub(sh.lastLed))))
+		id, sh.record.Generation, inWords(now.Sub(sh.lastLed))))
 	var base *pdpb.ReplicaReport
 	var absent []ident.StoreID
-	for _, store := range storeIDs(sh.promised.Stores) {
+	for _, store := range storeIDs(sh.record.Stores) {
 		s := v.stores[store]
-		told := s != nil && s.told && v.connected(s, now)
+		told := s != nil && s.hasFullReport && v.connected(s, now)
 		if !told || slices.Contains(dead, store) || s.replicas[id].GetEpoch().GetGeneration() == 0 {
 			absent = append(absent, store)
 			r.Statement = append(r.Statement, fmt.Sprintf("store %v: %s", store, v.absence(s, dead, now)))
@@ -93,7 +89,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		r.Obstacle = "no store that answers has any state of the shard"
 		return r
 	}
-	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.promised.Generation+1, base.Applied))
+	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.record.Generation+1, base.Applied))
 	if len(absent) > 0 {
 		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", storesInWords(absent)))
 	}
@@ -106,39 +102,39 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 // recoveryObstacle says why a shard is not to be recovered at all.
 func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) string {
 	switch {
-	case sh.promised.Generation == 0:
+	case sh.record.Generation == 0:
 		return "it has never been formed"
 	case sh.ahead():
-		return "stores run a generation that was never promised: restore the placement driver's data first"
+		return "stores run a generation that etcd does not record: restore the placement driver's data first"
 	case v.led(sh, now):
 		return "it has a leader"
 	case now.Sub(sh.lastLed) < v.timing.Leaderless:
 		return "it had a leader a moment ago: wait"
 	}
 	answer := 0
-	for _, id := range storeIDs(sh.promised.Stores) {
-		if s := v.stores[id]; v.connected(s, now) && s.told && !slices.Contains(dead, id) {
+	for _, id := range storeIDs(sh.record.Stores) {
+		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport && !slices.Contains(dead, id) {
 			answer++
 		}
 	}
 	var silent []ident.StoreID
-	for _, id := range storeIDs(sh.promised.Stores) {
-		if s := v.stores[id]; !slices.Contains(dead, id) && (!v.connected(s, now) || !s.told) {
+	for _, id := range storeIDs(sh.record.Stores) {
+		if s := v.stores[id]; !slices.Contains(dead, id) && (!v.connected(s, now) || !s.hasFullReport) {
 			silent = append(silent, id)
 		}
 	}
 	for _, id := range dead {
 		if s := v.stores[id]; !sh.mayHost(id) {
-			return fmt.Sprintf("store %v has nothing to do with it", id)
+			return fmt.Sprintf("store %v does not host it", id)
 		} else if v.connected(s, now) {
 			return fmt.Sprintf("store %v is declared dead, and it is connected", id)
 		} else if s != nil && v.unheard(s, now) {
-			return fmt.Sprintf("store %v is declared dead, and may only not have told yet that it runs: this placement driver has just taken over", id)
+			return fmt.Sprintf("store %v is declared dead, but may be running and not have reported yet: this placement driver has just taken over", id)
 		}
 	}
-	if 2*answer <= len(sh.promised.Stores) && len(silent) > 0 {
+	if 2*answer <= len(sh.record.Stores) && len(silent) > 0 {
 		return fmt.Sprintf("only %d of %d stores answer, and the others may still act: start them, or, if they will never come back, declare %s dead",
-			answer, len(sh.promised.Stores), storesInWords(silent))
+			answer, len(sh.record.Stores), storesInWords(silent))
 	}
 	if answer == 0 {
 		return "none of its stores answers"
@@ -153,24 +149,24 @@ func (v *View) absence(s *store, dead []ident.StoreID, now time.Time) string {
 	switch {
 	case s != nil && slices.Contains(dead, s.id()):
 		return "declared dead"
-	case v.connected(s, now) && s.told:
+	case v.connected(s, now) && s.hasFullReport:
 		return "has no state of it"
 	}
 	return "does not answer"
 }
 
-// Accepted reports whether an operator's word on an attempt is kept already. It
-// may have begun the next one.
+// Accepted reports whether a forced recovery of an attempt is already recorded. It may have
+// started the next attempt.
 func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint32, attempt uint64) bool {
 	sh := v.shards[id]
-	if sh == nil || !sh.sealing() || sh.promised.Seal.Recovery == nil || sh.promised.Generation != generation {
+	if sh == nil || !sh.sealing() || sh.record.Seal.Recovery == nil || sh.record.Generation != generation {
 		return false
 	}
-	kept := sh.promised.Seal
+	kept := sh.record.Seal
 	return attempt <= kept.Attempt && kept.Attempt <= attempt+1 && slices.Equal(storeIDs(kept.Recovery.DeadStores), dead)
 }
 
-// Recovered is the record with which an operator's word is kept.
+// Recovered returns the record that stores a forced recovery.
 func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID) *metapb.Shard {
 	sh := v.shards[id]
 	accepted := &metapb.Recovery{}
@@ -180,7 +176,7 @@ func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID) *metapb.Shard {
 	if !sh.sealing() {
 		return sh.sealed(accepted)
 	}
-	next := proto.CloneOf(sh.promised)
+	next := proto.CloneOf(sh.record)
 	next.Seal.Recovery = accepted
 	return next
 }

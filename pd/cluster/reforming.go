@@ -11,35 +11,34 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// choice is what follows from what is sealed: how the next generation begins,
-// or why it does not begin yet.
+// choice is the next generation, or the reason why it cannot start yet.
 type choice struct {
 	formation *metapb.Formation
 	why       string
 }
 
-// testimony is what a sealed store told.
-type testimony struct {
+// sealReport is the report of a sealed store.
+type sealReport struct {
 	store ident.StoreID
 	*pdpb.ReplicaReport
 }
 
 // generation is that of the state, 0 if there is none.
-func (t testimony) generation() uint32 { return t.GetEpoch().GetGeneration() }
+func (t sealReport) generation() uint32 { return t.GetEpoch().GetGeneration() }
 
-func (t testimony) compare(other testimony) int {
+func (t sealReport) compare(other sealReport) int {
 	return cmp.Or(cmp.Compare(t.generation(), other.generation()), cmp.Compare(t.Applied, other.Applied),
 		cmp.Compare(t.Sealed.AppliedTerm, other.Sealed.AppliedTerm))
 }
 
-// collect parts a shard's stores into those that the current attempt has sealed
-// and the others. What a store told in this term counts even if it is silent
-// now: it stays sealed until the attempt is retired.
-func (v *View) collect(sh *shard) (sealed []testimony, missing []ident.StoreID) {
-	for _, id := range sh.promised.Stores {
+// collect splits a shard's stores into those sealed by the current attempt and the rest. A
+// store that has gone silent since its report still counts: it stays sealed until the attempt
+// is retired.
+func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
+	for _, id := range sh.record.Stores {
 		s := v.stores[ident.StoreID(id)]
-		if s != nil && s.told && sh.isSealed(s.replicas[sh.id()]) {
-			sealed = append(sealed, testimony{s.id(), s.replicas[sh.id()]})
+		if s != nil && s.hasFullReport && sh.isSealed(s.replicas[sh.id()]) {
+			sealed = append(sealed, sealReport{s.id(), s.replicas[sh.id()]})
 		} else {
 			missing = append(missing, ident.StoreID(id))
 		}
@@ -47,24 +46,24 @@ func (v *View) collect(sh *shard) (sealed []testimony, missing []ident.StoreID) 
 	return sealed, missing
 }
 
-// choose decides how the next generation begins: at the greatest state of all
-// stores that may have shown anything to anybody, if all of them told (R20), or
-// if what the missing ones alone may have shown is covered all the same (R22).
+// choose starts the next generation from the most advanced state. All stores that may have
+// answered a client must have reported (R20), or the sealed states must cover all that the
+// missing ones may have answered (R22).
 func (v *View) choose(sh *shard, now time.Time) choice {
 	sealed, missing := v.collect(sh)
-	if sh.promised.Seal.Recovery != nil {
+	if sh.record.Seal.Recovery != nil {
 		return v.chooseAccepted(sh, sealed, missing, now)
 	}
 	if len(sealed) == 0 {
 		return choice{why: "waits until its stores have stopped"}
 	}
-	base := slices.MaxFunc(sealed, testimony.compare)
-	if why := doubts(sh, base, sealed); why != "" {
+	base := slices.MaxFunc(sealed, sealReport.compare)
+	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
 	if len(missing) > 0 {
 		if why := v.uncovered(sh, base, sealed, now); why != "" {
-			return choice{why: fmt.Sprintf("%s not told what it has, and cannot be done without: %s", have(missing), why)}
+			return choice{why: fmt.Sprintf("%s not reported, and recovery must wait: %s", have(missing), why)}
 		}
 	}
 	f, why := v.formAt(sh, base, sealed, nil, now)
@@ -74,8 +73,8 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	return choice{f, why}
 }
 
-// doubts says why what the stores told cannot be the whole truth; "" if it can.
-func doubts(sh *shard, base testimony, sealed []testimony) string {
+// findInconsistency says why the reports cannot be trusted; "" if they can.
+func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	for _, t := range sealed {
 		switch {
 		case t.Sealed.Suspect != "":
@@ -97,25 +96,23 @@ func doubts(sh *shard, base testimony, sealed []testimony) string {
 	return ""
 }
 
-// uncovered says why a store that is missing may have shown what none of the
-// sealed ones has; "" if it cannot (R22). A store that has shown something did
-// so as the leader of some term. It cannot have led the base's, for somebody
-// else did; nor a later one, for it would have needed a vote of the sealed
-// majority; and what it showed in an earlier one stands in the log before the
-// first entry of the base's term.
-func (v *View) uncovered(sh *shard, base testimony, sealed []testimony, now time.Time) string {
+// uncovered says why a missing store may have exposed a write that no sealed store has; "" if
+// it cannot (R22). It would have done so as the leader of some term. Another store led the
+// base's term. A later term needed a vote from the sealed majority. Writes of earlier terms
+// precede the first entry of the base's term.
+func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now time.Time) string {
 	if why := sh.moving(sealed); why != "" {
 		return why
 	}
-	if 2*len(sealed) <= len(sh.promised.Stores) {
-		return fmt.Sprintf("only %d of its %d stores have told", len(sealed), len(sh.promised.Stores))
+	if 2*len(sealed) <= len(sh.record.Stores) {
+		return fmt.Sprintf("only %d of its %d stores have reported", len(sealed), len(sh.record.Stores))
 	}
 	leader := ident.PeerID(base.Sealed.EpochLeader)
 	switch {
 	case leader == 0 || base.Sealed.EpochTerm != base.Sealed.AppliedTerm:
-		return "nobody who told knows who led last"
-	case !slices.ContainsFunc(sealed, func(t testimony) bool { return t.store == leader.Store() }):
-		return fmt.Sprintf("store %v led last, and may have acknowledged what nobody else has applied", leader.Store())
+		return "no reporting store knows who led last"
+	case !slices.ContainsFunc(sealed, func(t sealReport) bool { return t.store == leader.Store() }):
+		return fmt.Sprintf("store %v led last, and may have acknowledged writes that no other store has applied", leader.Store())
 	}
 	for _, t := range sealed {
 		switch {
@@ -126,25 +123,25 @@ func (v *View) uncovered(sh *shard, base testimony, sealed []testimony, now time
 		}
 	}
 	if wait := v.timing.Grace - now.Sub(sh.lastSeal); wait > 0 {
-		return fmt.Sprintf("the last seal is too young by %v", wait.Round(100*time.Millisecond))
+		return fmt.Sprintf("the grace period after the last seal ends in %v", wait.Round(100*time.Millisecond))
 	}
 	return ""
 }
 
-// moving says why the stores of the shard may not all be those of one
-// configuration; "" if they are. Then no majority rule holds.
-func (sh *shard) moving(sealed []testimony) string {
+// moving says why the shard's stores may span several configurations, in which case no
+// majority argument holds; "" if they do not.
+func (sh *shard) moving(sealed []sealReport) string {
 	same := func(peers []*metapb.Peer) bool {
 		var stores []uint64
 		for _, p := range peers {
 			stores = append(stores, p.Store)
 		}
 		slices.Sort(stores)
-		return slices.Equal(slices.Compact(stores), slices.Sorted(slices.Values(sh.promised.Stores)))
+		return slices.Equal(slices.Compact(stores), slices.Sorted(slices.Values(sh.record.Stores)))
 	}
 	for _, t := range sealed {
-		if t.generation() != sh.promised.Generation {
-			return fmt.Sprintf("store %v had not begun generation %d", t.store, sh.promised.Generation)
+		if t.generation() != sh.record.Generation {
+			return fmt.Sprintf("store %v had not begun generation %d", t.store, sh.record.Generation)
 		}
 		if !same(t.Peers) {
 			return "its replicas were being moved"
@@ -153,12 +150,12 @@ func (sh *shard) moving(sealed []testimony) string {
 	return ""
 }
 
-// formAt makes the formation at a base. A member that is not sealed stays one
-// under its old name, which never acts again: when its store is back it is taken
-// in under a new one. The dead are left out.
-func (v *View) formAt(sh *shard, base testimony, sealed []testimony, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
+// formAt builds the formation at a base. An unsealed member keeps its old replica ID, which
+// never acts again, and rejoins with a new one when its store is back. Stores declared dead
+// are left out.
+func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
 	f := &metapb.Formation{
-		Generation: sh.promised.Generation + 1, BaseIndex: base.Applied, BaseTerm: base.Sealed.AppliedTerm,
+		Generation: sh.record.Generation + 1, BaseIndex: base.Applied, BaseTerm: base.Sealed.AppliedTerm,
 		Source: uint64(base.store), AtMs: uint64(now.UnixMilli()),
 	}
 	if f.BaseIndex == 0 {
@@ -182,7 +179,7 @@ func (v *View) formAt(sh *shard, base testimony, sealed []testimony, dead []iden
 		}
 		f.Members = append(f.Members, m)
 	}
-	// The first member stands at once, and the source is the first to begin.
+	// The first member campaigns at once, and the source is ready first.
 	rank := func(p *metapb.Peer) int {
 		if p.Store == f.Source {
 			return 0
@@ -195,27 +192,27 @@ func (v *View) formAt(sh *shard, base testimony, sealed []testimony, dead []iden
 	return f, ""
 }
 
-// votersAt are the voters of the base. If nobody has begun the generation they
-// are those with which it was formed.
-func (sh *shard) votersAt(base testimony) []*metapb.Peer {
-	if base.generation() < sh.promised.Generation {
-		return sh.promised.Formation.GetMembers()
+// votersAt returns the voters of the base, or those of the formation if no replica has started
+// the generation.
+func (sh *shard) votersAt(base sealReport) []*metapb.Peer {
+	if base.generation() < sh.record.Generation {
+		return sh.record.Formation.GetMembers()
 	}
 	return slices.DeleteFunc(slices.Clone(base.Peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
 }
 
-// named reports whether any state that was told has a replica of the store. One
-// that none names was about to get its first.
-func named(store ident.StoreID, sealed []testimony) bool {
-	return slices.ContainsFunc(sealed, func(t testimony) bool { return peerOn(t.Peers, store) != nil })
+// named reports whether any sealed state lists a replica on the store. If none does, the store
+// was about to get its first.
+func named(store ident.StoreID, sealed []sealReport) bool {
+	return slices.ContainsFunc(sealed, func(t sealReport) bool { return peerOn(t.Peers, store) != nil })
 }
 
 func (sh *shard) hasMember(name uint64) bool {
-	return slices.ContainsFunc(sh.promised.Formation.GetMembers(), func(p *metapb.Peer) bool { return p.Id == name })
+	return slices.ContainsFunc(sh.record.Formation.GetMembers(), func(p *metapb.Peer) bool { return p.Id == name })
 }
 
 // powerLoss says what the loss of power may have taken, "" if nothing.
-func powerLoss(sealed []testimony) string {
+func powerLoss(sealed []sealReport) string {
 	var lost []ident.StoreID
 	for _, t := range sealed {
 		if t.Sealed.PowerLost {
@@ -236,8 +233,7 @@ func have(ids []ident.StoreID) string {
 	return storesInWords(ids) + " have"
 }
 
-// whyDown says what a shard that is being formed anew waits for, and what a
-// person can do; "" if it is not.
+// whyDown says what a recovering shard waits for, and the remedy; "" if it is not recovering.
 func (v *View) whyDown(sh *shard, now time.Time) (why, todo string) {
 	if !sh.sealing() {
 		return "", ""
@@ -248,16 +244,16 @@ func (v *View) whyDown(sh *shard, now time.Time) (why, todo string) {
 	if c.formation != nil {
 		next = fmt.Sprintf("generation %d is about to begin", c.formation.Generation)
 	}
-	why = fmt.Sprintf("most of its replicas have lost their logs; %d of %d stores have stopped and told what they have; %s",
-		len(sealed), len(sh.promised.Stores), next)
+	why = fmt.Sprintf("most of its replicas have lost their logs; %d of %d stores have stopped and reported their state; %s",
+		len(sealed), len(sh.record.Stores), next)
 	away := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return v.connected(v.stores[id], now) })
 	slices.Sort(away)
 	switch {
 	case len(away) > 0:
-		todo = fmt.Sprintf("start %s again; if that cannot be, miructl shard recover %v tells what would be lost without",
+		todo = fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose",
 			storesInWords(away), sh.id())
 	case c.formation == nil && len(missing) == 0:
-		todo = fmt.Sprintf("miructl shard recover %v tells what can be done", sh.id())
+		todo = fmt.Sprintf("miructl shard recover %v shows the options", sh.id())
 	}
 	return why, todo
 }

@@ -59,7 +59,7 @@ func (w *world) resolveOnce() *metapb.Shard {
 	return next[0]
 }
 
-func TestAShardWhoseNamesAreDeadIsSealedAndFormedAnew(t *testing.T) {
+func TestAShardThatLostItsLogsIsSealedAndRecovered(t *testing.T) {
 	w := dark(t)
 	sealing := w.resolveOnce()
 	w.wants(sealing.GetSeal().GetState(), metapb.SealState_SEAL_STATE_SEALING)
@@ -89,7 +89,7 @@ func TestAShardWhoseNamesAreDeadIsSealedAndFormedAnew(t *testing.T) {
 
 // In the middle of a move, most of those are dead who could end it. Whether
 // anybody can still be elected is asked of each for its own configuration.
-func TestInTheMiddleOfAMoveAShardIsSealedIfNobodyCanBeElected(t *testing.T) {
+func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 	voter, learner, outgoing := metapb.PeerRole_PEER_ROLE_VOTER, metapb.PeerRole_PEER_ROLE_LEARNER, metapb.PeerRole_PEER_ROLE_OUTGOING
 	is := func(r *pdpb.ReplicaReport, at uint64, first, second, third metapb.PeerRole) *pdpb.ReplicaReport {
 		r.ConfIndex, r.Peers = at, nil
@@ -209,11 +209,11 @@ func TestWhatIsFormedAndWhatIsRefused(t *testing.T) {
 	}{
 		{"all told", list(told(1, 5, 5), told(2, 7, 5), told(3, 6, 5)), 0, 7, ""},
 		{"the higher generation counts, not the index", list(told(1, 5, 5), change(told(2, 9, 5), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0; r.Peer = reserved(1, 2).Peer }), told(3, 6, 5)), 0, 6, ""},
-		{"a report of an earlier attempt", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Attempt = 0 })), 0, 0, "too young"},
-		{"one missing, leader among the rest, at once", list(told(1, 5, 5), told(2, 7, 5)), 0, 0, "too young"},
+		{"a report of an earlier attempt", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Attempt = 0 })), 0, 0, "grace period"},
+		{"one missing, leader among the rest, at once", list(told(1, 5, 5), told(2, 7, 5)), 0, 0, "grace period"},
 		{"one missing, leader among the rest, later", list(told(1, 5, 5), told(2, 7, 5)), 4 * time.Second, 7, ""},
 		{"the last leader is missing", list(told(2, 5, 5), told(3, 7, 5)), 4 * time.Second, 0, "store 1 led last"},
-		{"nobody knows who led last", list(told(1, 5, 5), change(told(2, 7, 6), func(r *pdpb.ReplicaReport) { r.Sealed.EpochTerm = 5 })), 4 * time.Second, 0, "who led last"},
+		{"no store knows who led last", list(told(1, 5, 5), change(told(2, 7, 6), func(r *pdpb.ReplicaReport) { r.Sealed.EpochTerm = 5 })), 4 * time.Second, 0, "who led last"},
 		{"somebody voted later", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Sealed.MaxTerm = 6 })), 4 * time.Second, 0, "later term"},
 		{"somebody may have voted", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Sealed.SomeVotesLost = true })), 4 * time.Second, 0, "its last vote"},
 		{"a minority", list(told(1, 5, 5)), 4 * time.Second, 0, "only 1 of its 3"},
@@ -240,7 +240,7 @@ func TestWhatIsFormedAndWhatIsRefused(t *testing.T) {
 	}
 }
 
-func TestAStoreThatWasNotThereStaysAMemberUnderItsOldName(t *testing.T) {
+func TestAnAbsentStoreStaysAMemberWithItsOldReplicaID(t *testing.T) {
 	w := sealedWorld(t, told(1, 5, 5), told(2, 7, 5))
 	w.pass(4 * time.Second)
 	f := w.resolveOnce().Formation
@@ -261,7 +261,7 @@ func TestAStoreIsToldToActAgainWhenItsAttemptWasRetired(t *testing.T) {
 	w.wants(w.choose(w.shards[1], w.now).formation, (*metapb.Formation)(nil))
 }
 
-func TestALossOfPowerIsTold(t *testing.T) {
+func TestAPowerLossIsReported(t *testing.T) {
 	lost := told(2, 7, 5)
 	lost.Sealed.PowerLost = true
 	w := sealedWorld(t, told(1, 5, 5), lost, told(3, 6, 5))
@@ -271,14 +271,14 @@ func TestALossOfPowerIsTold(t *testing.T) {
 	}
 }
 
-// Whoever leads next comes to the same, from the promise and the reports alone.
+// The next leader decides the same, from the promise and the reports alone.
 func TestTheNextDriverGoesOnWhereTheLastOneStopped(t *testing.T) {
 	w := sealedWorld(t, told(1, 5, 5), told(2, 7, 5), told(3, 6, 5))
 	next := New(0xc1, w.settings, 10, w.now)
 	for i := 1; i <= 3; i++ {
-		next.PromiseStore(w.stores[ident.StoreID(i)].promised, uint64(i))
+		next.PromiseStore(w.stores[ident.StoreID(i)].record, uint64(i))
 	}
-	next.PromiseShard(proto.CloneOf(w.shards[1].promised), w.now)
+	next.PromiseShard(proto.CloneOf(w.shards[1].record), w.now)
 	next.PromiseFounded()
 	for i := 1; i <= 3; i++ {
 		session, err := next.Connect(identity(i, 1))
@@ -295,7 +295,7 @@ func TestTheNextDriverGoesOnWhereTheLastOneStopped(t *testing.T) {
 	}
 }
 
-func TestAnOperatorMayAcceptALoss(t *testing.T) {
+func TestAnAdministratorMayAcceptALoss(t *testing.T) {
 	w := sealedWorld(t, told(2, 5, 5), told(3, 7, 5)) // store 1 led last
 	for range 40 {
 		w.pass(time.Second)
@@ -311,7 +311,7 @@ func TestAnOperatorMayAcceptALoss(t *testing.T) {
 	f := w.resolveOnce()
 	w.wants(f.Formation.BaseIndex, 7)
 	w.wants(len(f.Formation.Members), 3)
-	if !strings.Contains(f.Formation.Loss, "operator") {
+	if !strings.Contains(f.Formation.Loss, "administrator") {
 		t.Errorf("loss %q", f.Formation.Loss)
 	}
 }
@@ -353,7 +353,7 @@ func TestAShardWithALeaderIsNotRecovered(t *testing.T) {
 	w.wants(w.Recovery(9, nil, w.now).Obstacle, "there is no shard 9")
 }
 
-// Whatever prefixes of one history the stores of a shard have, and whoever of
+// Whatever prefixes of one history the stores of a shard have, and whichever of
 // them led last and answered from what it has applied: a shard is never formed
 // below what was answered.
 func TestNothingAnsweredIsBelowTheBase(t *testing.T) {
@@ -398,7 +398,7 @@ func (s *story) answered() int {
 }
 
 func (s *story) check(t *rapid.T) {
-	sh := &shard{promised: &metapb.Shard{
+	sh := &shard{record: &metapb.Shard{
 		Id: 1, Generation: 1, Formation: &metapb.Formation{},
 		Seal: &metapb.Seal{State: metapb.SealState_SEAL_STATE_SEALING, Attempt: 1},
 	}}
@@ -406,17 +406,17 @@ func (s *story) check(t *rapid.T) {
 	v.shards[1] = sh
 	name := func(store int) uint64 { return uint64(ident.NewPeerID(ident.StoreID(store), 1, 1)) }
 	for i := 1; i <= s.n; i++ {
-		sh.promised.Stores = append(sh.promised.Stores, uint64(i))
-		sh.promised.Formation.Members = append(sh.promised.Formation.Members, &metapb.Peer{Id: name(i), Store: uint64(i), Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		sh.record.Stores = append(sh.record.Stores, uint64(i))
+		sh.record.Formation.Members = append(sh.record.Formation.Members, &metapb.Peer{Id: name(i), Store: uint64(i), Role: metapb.PeerRole_PEER_ROLE_VOTER})
 	}
 	for i := 1; i <= s.n; i++ {
-		st := &store{promised: &metapb.Store{Id: uint64(i)}, told: true, replicas: map[ident.ShardID]*pdpb.ReplicaReport{}}
+		st := &store{record: &metapb.Store{Id: uint64(i)}, hasFullReport: true, replicas: map[ident.ShardID]*pdpb.ReplicaReport{}}
 		v.stores[ident.StoreID(i)] = st
 		if !s.answers[i-1] {
 			continue
 		}
 		r := told(i, uint64(s.applied[i-1]), 0)
-		r.Peers = sh.promised.Formation.Members
+		r.Peers = sh.record.Formation.Members
 		r.Sealed.AppliedTerm, r.Sealed.EpochTerm, r.Sealed.EpochLeader = 0, 0, 0
 		if at := s.applied[i-1]; at > 0 {
 			r.Sealed.AppliedTerm = s.terms[at-1]

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrSuperseded means that the store has opened a newer stream.
-var ErrSuperseded = errors.New("a newer stream speaks for this store")
+var ErrSuperseded = errors.New("the store has opened a newer stream")
 
 // Session is one heartbeat stream of one store.
 type Session struct {
@@ -20,9 +20,8 @@ type Session struct {
 	number uint64
 }
 
-// Connect opens a session for a store that identifies itself as registered. It
-// supersedes the session that spoke for the store before. An error says why
-// the identity is refused.
+// Connect checks a store's identity against its record and opens a session, which supersedes
+// the store's previous one.
 func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 	s := v.stores[ident.StoreID(identity.GetStore())]
 	switch {
@@ -33,14 +32,14 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 			identity.Store, ident.ClusterID(identity.Cluster), v.cluster)
 	case s == nil:
 		return Session{}, fmt.Errorf("store %d is not registered: register first", identity.Store)
-	case s.promised.State == metapb.StoreState_STORE_STATE_REMOVED:
+	case s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
 		return Session{}, fmt.Errorf("store %d was removed from the cluster; give an empty data directory to join as a new store", identity.Store)
-	case s.promised.DirectoryId != identity.DirectoryId:
+	case s.record.DirectoryId != identity.DirectoryId:
 		return Session{}, fmt.Errorf("store %d is registered with data directory %s, not %s",
-			identity.Store, s.promised.DirectoryId, identity.DirectoryId)
-	case s.promised.Boot != identity.Boot || s.promised.Nonce != identity.Nonce:
+			identity.Store, s.record.DirectoryId, identity.DirectoryId)
+	case s.record.Boot != identity.Boot || s.record.Nonce != identity.Nonce:
 		return Session{}, fmt.Errorf("store %d is registered with another start (boot %d, not %d): register first; "+
-			"if it has, a copy of its data directory runs elsewhere", identity.Store, s.promised.Boot, identity.Boot)
+			"if it has, a copy of its data directory runs elsewhere", identity.Store, s.record.Boot, identity.Boot)
 	}
 	newest := level.Of(identity.NewestLevel)
 	if err := level.Check("store "+s.id().String(), newest, v.Level()); err != nil {
@@ -48,12 +47,12 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 	}
 	s.newest = newest
 	s.session++
-	s.told = false
+	s.hasFullReport = false
 	return Session{s.id(), s.session}, nil
 }
 
-// Hangup ends a session. What the store told is still believed, but nothing is
-// given to it until it is back: it may be stopping.
+// Hangup ends a session. The store's reports stay valid, but it is no placement target until
+// it reconnects: it may be stopping.
 func (v *View) Hangup(from Session) {
 	s := v.stores[from.store]
 	if s.session != from.number {
@@ -67,30 +66,30 @@ func (v *View) Hangup(from Session) {
 	}
 }
 
-// Hear takes in one report of a session.
+// Hear applies one report of a session.
 func (v *View) Hear(from Session, report *pdpb.StoreReport, now time.Time) error {
 	s := v.stores[from.store]
 	switch {
 	case s.session != from.number:
 		return ErrSuperseded
-	case !s.told && !report.Full:
+	case !s.hasFullReport && !report.Full:
 		return errors.New("the first report of a stream must be full")
 	}
-	if s.told && v.silence(s, now) > standstill {
-		s.conduct.arrive(now)
+	if s.hasFullReport && v.silence(s, now) > unresponsiveAfter {
+		s.storeHealth.recordConnect(now)
 	}
 	s.lastReport = now
 	if report.Stats != nil {
 		s.stats = report.Stats
 	}
 	former := s.replicas
-	v.noteConduct(s, report, now)
+	v.updateHealth(s, report, now)
 	if report.Full {
-		if !s.told {
+		if !s.hasFullReport {
 			s.toldAt = now
-			s.conduct.arrive(now)
+			s.storeHealth.recordConnect(now)
 		}
-		s.told, s.absent = true, false
+		s.hasFullReport, s.absent = true, false
 		s.replicas = make(map[ident.ShardID]*pdpb.ReplicaReport)
 	}
 	for _, id := range report.Discarded {
@@ -99,13 +98,13 @@ func (v *View) Hear(from Session, report *pdpb.StoreReport, now time.Time) error
 	for _, r := range report.Replicas {
 		was := former[ident.ShardID(r.Shard)]
 		s.replicas[ident.ShardID(r.Shard)] = r
-		v.hearReplica(s, was, r, now)
+		v.observeReplica(s, was, r, now)
 	}
 	v.noteLeaders(s, now)
 	return nil
 }
 
-func (v *View) hearReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) {
+func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) {
 	sh := v.shards[ident.ShardID(r.Shard)]
 	switch {
 	case sh == nil || r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED:
@@ -114,12 +113,12 @@ func (v *View) hearReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) 
 		if !sh.isSealed(was) && sh.isSealed(r) {
 			sh.lastSeal = now
 		}
-		sh.belief.vacate(s.id())
+		sh.leaderView.stepDown(s.id())
 	default:
 		v.levels.reported = max(v.levels.reported, level.Of(r.Level))
-		sh.belief.hear(r)
+		sh.leaderView.observe(r)
 		if sh.ledBy(r) {
-			sh.traffic.hear(r, now)
+			sh.traffic.observe(r, now)
 		}
 	}
 	v.refreshRoute(sh)
@@ -138,12 +137,12 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 // ledBy reports whether r comes from the replica that is believed to lead, and
 // confirms it.
 func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
-	return leads(r) && ident.PeerID(r.Peer) == sh.belief.leader &&
-		sh.belief.reign == reign{r.GetEpoch().GetGeneration(), r.Term}
+	return leads(r) && ident.PeerID(r.Peer) == sh.leaderView.leader &&
+		sh.leaderView.leaderTerm == leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
 }
 
 // led reports whether the shard has a leader that is heard from.
 func (v *View) led(sh *shard, now time.Time) bool {
-	leader := v.stores[sh.belief.leader.Store()]
+	leader := v.stores[sh.leaderView.leader.Store()]
 	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])
 }

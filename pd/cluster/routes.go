@@ -13,9 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Routes returns what a watcher that has seen everything up to from must hear:
-// the latest state of each route that changed since, however often it did; or
-// the whole table if from belongs to another term. Nil means nothing.
+// Routes returns the latest state of each route that changed after version from, or the whole
+// table if from belongs to another term. Nil means no change.
 func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate {
 	full := from.GetRevision() != v.revision || from.GetCounter() > v.changes
 	seen := from.GetCounter()
@@ -47,14 +46,14 @@ func (v *View) RouteVersion() *pdpb.RouteVersion {
 	return &pdpb.RouteVersion{Revision: v.revision, Counter: v.changes}
 }
 
-// shown is a store as people and routers see it, with its state of the moment.
+// shown returns a store's record with its current state.
 func (v *View) shown(s *store, now time.Time) *metapb.Store {
-	shown := proto.CloneOf(s.promised)
+	shown := proto.CloneOf(s.record)
 	shown.State = v.state(s, now)
 	return shown
 }
 
-// SetPDs takes in the addresses of all placement drivers that live.
+// SetPDs records the addresses of the live placement drivers.
 func (v *View) SetPDs(addrs []string) {
 	if !slices.Equal(v.pds, addrs) {
 		v.pds = slices.Clone(addrs)
@@ -72,7 +71,7 @@ func (v *View) AttachRouter(r *pdpb.RouterReport) Attachment {
 	return v.attachments
 }
 
-// UpdateRouter takes in what an attached router says of itself.
+// UpdateRouter records an attached router's description.
 func (v *View) UpdateRouter(a Attachment, r *pdpb.RouterReport) {
 	if !proto.Equal(v.routers[a], r) {
 		v.routers[a] = r
@@ -110,39 +109,38 @@ func (v *View) refreshRoute(sh *shard) {
 	sh.route, sh.changed = route, v.changes
 }
 
-// currentRoute tells what is believed if it is of the promised generation or
-// newer, else what was promised.
+// currentRoute uses the leader view, or the record if that has a newer generation.
 func (sh *shard) currentRoute() *pdpb.Route {
-	p, b := sh.promised, &sh.belief
+	p, b := sh.record, &sh.leaderView
 	route := &pdpb.Route{
 		Shard: p.Id,
 		Range: p.Range,
-		Epoch: &metapb.Epoch{Generation: max(p.Generation, b.reign.generation), Version: p.Version},
+		Epoch: &metapb.Epoch{Generation: max(p.Generation, b.leaderTerm.generation), Version: p.Version},
 		Peers: b.peers,
 	}
 	if b.conf.generation < p.Generation || len(b.peers) == 0 {
 		route.Peers = sh.presumed()
 	}
-	if b.reign.generation >= p.Generation {
-		route.Leader, route.Term = uint64(b.leader), b.reign.term
+	if b.leaderTerm.generation >= p.Generation {
+		route.Leader, route.Term = uint64(b.leader), b.leaderTerm.term
 	}
 	return route
 }
 
-// presumed are the members as far as promises tell: those of the formation whose
-// stores may still have a voter, and whoever came since, by their stores alone.
-// Replicas may have moved long ago, and only a leader tells where they are.
+// presumed guesses the members from the record: those of the formation whose stores are still
+// allowed, and later stores without replica IDs. Only a leader's report gives the actual
+// members.
 func (sh *shard) presumed() []*metapb.Peer {
-	if sh.promised.Formation == nil {
+	if sh.record.Formation == nil {
 		return nil
 	}
 	var peers []*metapb.Peer
-	for _, m := range sh.promised.Formation.Members {
+	for _, m := range sh.record.Formation.Members {
 		if sh.mayHost(ident.StoreID(m.Store)) {
 			peers = append(peers, m)
 		}
 	}
-	for _, id := range sh.promised.Stores {
+	for _, id := range sh.record.Stores {
 		if !sh.isMember(ident.StoreID(id)) {
 			peers = append(peers, &metapb.Peer{Store: id, Role: metapb.PeerRole_PEER_ROLE_VOTER})
 		}

@@ -29,7 +29,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 		Routers:     v.Routers(),
 		ShardsTotal: uint32(len(v.shards)),
 
-		ReplicasWanted: uint32(v.wanted()),
+		ReplicasWanted: uint32(v.targetVoters()),
 		Level:          v.levelStatus(now),
 	}
 	Tell(status, v.Findings(now))
@@ -59,21 +59,21 @@ func (v *View) phase(now time.Time) string {
 		return PhaseTakingOver
 	}
 	for _, sh := range v.shards {
-		if sh.promised.Generation == 0 {
+		if sh.record.Generation == 0 {
 			return PhaseForming
 		}
 	}
 	return PhaseRunning
 }
 
-// takingOver reports whether stores that run may not have told so yet.
+// takingOver reports whether running stores may not have reported yet.
 func (v *View) takingOver(now time.Time) bool {
 	reported, all := v.reported()
 	return v.founded && reported < all && now.Sub(v.began) <= settleTime
 }
 
-// unheard reports whether a store may only not have told yet that it runs: its
-// stream may hang on the former driver for as long as that takes to be noticed.
+// unheard reports whether a silent store may be running: its stream may still hang on the
+// former driver.
 func (v *View) unheard(s *store, now time.Time) bool {
 	return s.lastReport.IsZero() && v.founded && now.Sub(v.began) <= settleTime
 }
@@ -81,7 +81,7 @@ func (v *View) unheard(s *store, now time.Time) bool {
 // reported counts the stores that have reported in this term, and all.
 func (v *View) reported() (reported, all int) {
 	for _, s := range v.stores {
-		if s.promised.State == metapb.StoreState_STORE_STATE_REMOVED {
+		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 			continue
 		}
 		if all++; !s.lastReport.IsZero() {
@@ -91,9 +91,9 @@ func (v *View) reported() (reported, all int) {
 	return reported, all
 }
 
-// wanted is how many voters each shard shall have: what a person set, else three
-// as soon as there are so many stores.
-func (v *View) wanted() int {
+// targetVoters is the configured number of voters per shard, else three once there are three
+// stores.
+func (v *View) targetVoters() int {
 	if v.replicas > 0 {
 		return v.replicas
 	}
@@ -103,15 +103,15 @@ func (v *View) wanted() int {
 	return int(v.settings.GetReplicationFactor())
 }
 
-// fullyReplicated reports whether a leader leads as many running voters as are
-// wanted, all within reach of its log.
+// fullyReplicated reports whether the shard has a leader and the target number of running
+// voters, none of which needs a snapshot.
 func (v *View) fullyReplicated(sh *shard, now time.Time) bool {
 	if !v.led(sh, now) {
 		return false
 	}
-	behind := v.stores[sh.belief.leader.Store()].replicas[sh.id()].NeedsSnapshot
+	behind := v.stores[sh.leaderView.leader.Store()].replicas[sh.id()].NeedsSnapshot
 	voters := 0
-	for _, p := range sh.belief.peers {
+	for _, p := range sh.leaderView.peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER {
 			continue
 		}
@@ -120,7 +120,7 @@ func (v *View) fullyReplicated(sh *shard, now time.Time) bool {
 		}
 		voters++
 	}
-	return voters >= v.wanted()
+	return voters >= v.targetVoters()
 }
 
 func (v *View) runs(sh *shard, p *metapb.Peer, now time.Time) bool {
@@ -147,7 +147,7 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 				status.Leaders++
 			}
 		}
-		if s.promised.State == metapb.StoreState_STORE_STATE_REMOVED {
+		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 			status.Stats, status.Replicas, status.Leaders = nil, 0, 0
 		}
 		all = append(all, status)
@@ -164,14 +164,14 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 		if len(ids) > 0 && !slices.Contains(ids, sh.id()) {
 			continue
 		}
-		status := &pdpb.ShardStatus{Shard: sh.promised, Route: sh.route}
+		status := &pdpb.ShardStatus{Shard: sh.record, Route: sh.route}
 		if v.leaderless(sh, now) {
 			why, todo := v.whyLeaderless(sh, now)
 			status.Outage = strings.TrimSuffix(why+"; "+todo, "; ")
 		}
 		for _, s := range reporting[sh.id()] {
 			status.Replicas = append(status.Replicas, &pdpb.ReplicaStatus{
-				Store:     s.promised.Id,
+				Store:     s.record.Id,
 				Report:    s.replicas[sh.id()],
 				Connected: v.connected(s, now),
 			})
@@ -181,8 +181,8 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 	return all
 }
 
-// reporting are the stores, by id, that told of a replica of each shard: of the
-// given ones, of all if none is given.
+// reporting returns the stores, by id, that reported a replica of each given shard, or of all
+// shards if none is given.
 func (v *View) reporting(ids []ident.ShardID) map[ident.ShardID][]*store {
 	all := make(map[ident.ShardID][]*store)
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))

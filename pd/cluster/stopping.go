@@ -19,14 +19,14 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	for _, sh := range v.shardsOf(stops) {
 		reports := make(map[ident.StoreID]*pdpb.ReplicaReport)
 		for _, s := range v.stores {
-			if r := s.replicas[sh.id()]; r != nil && s.told && v.connected(s, now) && (s == stops || s.canVote()) {
+			if r := s.replicas[sh.id()]; r != nil && s.hasFullReport && v.connected(s, now) && (s == stops || s.canVote()) {
 				reports[s.id()] = r
 			}
 		}
 		if !sh.mayHost(id) && reports[id] == nil {
 			continue
 		}
-		if err := SafeToStop(sh.promised, id, reports); err != nil {
+		if err := SafeToStop(sh.record, id, reports); err != nil {
 			return err
 		}
 	}
@@ -38,33 +38,31 @@ func (s *store) canVote() bool {
 	return !s.absent && !s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed)
 }
 
-// SafeToStop judges one shard by the reports of all its replicas on stores that
-// are connected. In every configuration that any of them holds, the voters that
-// stay must be a majority. A replica that lost its name counts under the new
-// one: it is of no use to a configuration that has the former.
+// SafeToStop checks one shard against the reports of connected stores. In every reported
+// configuration the remaining voters must be a majority. A replica that rejoined with a new ID
+// does not count in a configuration that has the old one.
 //
-// A configuration that is about to change is not looked into: the answer is to
-// wait.
-func SafeToStop(promised *metapb.Shard, stops ident.StoreID, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
-	led, late := false, latecomers(reports)
+// If the configuration is about to change, the answer is to wait.
+func SafeToStop(record *metapb.Shard, stops ident.StoreID, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
+	led, late := false, laggingFollowers(reports)
 	for id, r := range reports {
 		led = led || id != stops && knowsLeader(r)
 		switch {
 		case r.ConfPending || joint(r.Peers):
-			return fmt.Errorf("the members of shard %d are about to change", promised.Id)
+			return fmt.Errorf("the members of shard %d are about to change", record.Id)
 		case r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED:
 			continue // it decides nothing any more
 		}
 		voters, stay, sound := staying(r.Peers, stops, reports, late)
 		switch {
 		case voters > 0 && 2*stay <= voters:
-			return fmt.Errorf("only %d of the %d voters of shard %d would stay", stay, voters, promised.Id)
+			return fmt.Errorf("only %d of the %d voters of shard %d would stay", stay, voters, record.Id)
 		case voters > 0 && 2*sound <= voters:
-			return fmt.Errorf("only %d of the %d voters of shard %d would stay that have caught up", sound, voters, promised.Id)
+			return fmt.Errorf("only %d of the %d voters of shard %d would stay that have caught up", sound, voters, record.Id)
 		}
 	}
 	if !led {
-		return fmt.Errorf("shard %d has no leader that the other stores know of", promised.Id)
+		return fmt.Errorf("shard %d has no leader that the other stores know of", record.Id)
 	}
 	return nil
 }
@@ -73,10 +71,9 @@ func knowsLeader(r *pdpb.ReplicaReport) bool {
 	return r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && r.Leader != 0
 }
 
-// latecomers are the followers that need a snapshot, or lack much of the log, as
-// their leader sees it. They vote, but what they lack has to reach them before
-// anything can be written that hangs on them.
-func latecomers(reports map[ident.StoreID]*pdpb.ReplicaReport) map[uint64]bool {
+// laggingFollowers need a snapshot or much of the log, as their leader sees it. They vote, but
+// a write that needs them waits until they catch up.
+func laggingFollowers(reports map[ident.StoreID]*pdpb.ReplicaReport) map[uint64]bool {
 	late := map[uint64]bool{}
 	for _, r := range reports {
 		if !leads(r) {

@@ -41,10 +41,10 @@ func TestANewTermWaitsForTheFirstReports(t *testing.T) {
 func (w *world) succeed() {
 	successor := New(0xc1, w.settings, w.revision+1, w.now)
 	for _, s := range w.sortedStores() {
-		successor.PromiseStore(s.promised, s.version)
+		successor.PromiseStore(s.record, s.version)
 	}
 	for _, sh := range w.sortedShards() {
-		successor.PromiseShard(sh.promised, w.now)
+		successor.PromiseShard(sh.record, w.now)
 	}
 	successor.PromiseFounded()
 	w.View = successor
@@ -57,7 +57,7 @@ func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 	w.form()
 	w.register(4, 1)
 	w.register(5, 1)
-	s := proto.CloneOf(w.shards[1].promised)
+	s := proto.CloneOf(w.shards[1].record)
 	s.Stores = []uint64{1, 4, 5}
 	w.PromiseShard(s, w.now)
 	w.succeed()
@@ -76,7 +76,7 @@ func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 		w.report(i, false)
 	}
 	w.wants(w.Recovery(1, []ident.StoreID{4, 5}, w.now).Obstacle,
-		"store 4 is declared dead, and may only not have told yet that it runs: this placement driver has just taken over")
+		"store 4 is declared dead, but may be running and not have reported yet: this placement driver has just taken over")
 	w.pass(settleTime + time.Second)
 	for i := 1; i <= 3; i++ {
 		w.report(i, false)

@@ -17,12 +17,11 @@ const (
 	// SetDownAfter say otherwise.
 	DisconnectedAfter = 5 * time.Second
 	DownAfter         = 5 * time.Minute
-	// defaultReplicas is how many voters a shard has where there are enough
-	// stores and nobody wants it otherwise.
+	// defaultReplicas is the default number of voters, given enough stores.
 	defaultReplicas = 3
 )
 
-// View is what one term believes, beside what was promised.
+// View combines the records in etcd with the reports of one term.
 type View struct {
 	cluster  ident.ClusterID
 	settings *pdpb.ClusterSettings
@@ -32,23 +31,21 @@ type View struct {
 	timing   Timing
 	// downAfter is how long a store may be silent before it counts as down.
 	downAfter time.Duration
-	// replicas is how many voters a person wants each shard to have, zero if
-	// nobody said.
+	// replicas is the configured number of voters per shard, zero for the default.
 	replicas int
 
 	stores map[ident.StoreID]*store
 	shards map[ident.ShardID]*shard
-	// inOrder are the shards by id, nil when they have to be sorted anew.
+	// inOrder caches the shards sorted by id; nil if stale.
 	inOrder []*shard
-	// medianWrite is how long writes take half of the stores at most, as of the
-	// last picture.
+	// medianWrite is the median write latency of the stores at the last picture.
 	medianWrite time.Duration
 	// fences counts the fences given in this term.
 	fences uint64
-	// storesVersion grows with every change of a promised store and means the
+	// storesVersion grows with every change of a recorded store and means the
 	// same in every term.
 	storesVersion uint64
-	// founded: all first shards are promised.
+	// founded: all initial shards are recorded.
 	founded bool
 	levels  levels
 
@@ -69,35 +66,33 @@ type View struct {
 type Attachment uint64
 
 type store struct {
-	promised *metapb.Store
-	version  uint64 // of promised
+	record  *metapb.Store
+	version uint64 // of record
 
-	// session is the stream that speaks for the store: the newest one. Zero
-	// means that none has in this term.
+	// session is the store's newest stream, zero if it had none in this term.
 	session uint64
-	// told: the session's full report has come. Before, what is missing from
-	// replicas means nothing.
-	told       bool
-	toldAt     time.Time
-	lastReport time.Time
-	stats      *pdpb.StoreStats
-	replicas   map[ident.ShardID]*pdpb.ReplicaReport
-	// hosts are the shards that are promised to it.
-	hosts   map[ident.ShardID]*shard
-	conduct conduct
+	// hasFullReport is per session. Until it is set, replicas may be incomplete.
+	hasFullReport bool
+	toldAt        time.Time
+	lastReport    time.Time
+	stats         *pdpb.StoreStats
+	replicas      map[ident.ShardID]*pdpb.ReplicaReport
+	// hosts are the shards for which it is an allowed store.
+	hosts       map[ident.ShardID]*shard
+	storeHealth storeHealth
 	// joined is when it first registered, zero if that was before this term.
 	joined time.Time
-	// absent: the session has ended, and no other has told anything yet.
+	// absent: the session has ended, and no other has reported yet.
 	absent bool
-	// ordered is what placement wants of it at the moment.
+	// ordered are the current instructions from placement.
 	ordered []*pdpb.Order
 	// newest is the highest feature level that its session reported.
 	newest level.Level
 }
 
 type shard struct {
-	promised *metapb.Shard
-	belief   belief
+	record     *metapb.Shard
+	leaderView leaderView
 	// updatedAt is when this term last heard of a change of the record.
 	updatedAt time.Time
 	// orphaned: the stream of its leader has ended, and no leader has reported since.
@@ -109,7 +104,7 @@ type shard struct {
 	// and lastSeal when it heard of the last seal of the current attempt.
 	sealingSince, lastSeal time.Time
 	traffic                traffic
-	// away is since when pictures have missed members on stores that are there.
+	// away is since when each member has been missing from its connected store.
 	away map[ident.PeerID]time.Time
 
 	route   *pdpb.Route
@@ -134,13 +129,12 @@ func New(cluster ident.ClusterID, settings *pdpb.ClusterSettings, revision uint6
 // SetDownAfter sets how long a store may be silent before it counts as down.
 func (v *View) SetDownAfter(d time.Duration) { v.downAfter = d }
 
-// SetReplicas sets how many voters each shard shall have, zero for the default.
+// SetReplicas sets how many voters each shard should have, zero for the default.
 func (v *View) SetReplicas(n int) { v.replicas = n }
 
-// PromiseStore takes in a store's record. Version is the record's revision; an
-// older one than is known changes nothing. Changes of different stores must come
-// in the order of their versions, or a store might take an incomplete list for
-// a complete one. A new start of the store ends the session of the one before.
+// PromiseStore applies a store's record, unless a later version (its etcd revision) is known.
+// Records of different stores must arrive in version order, or a store might take an
+// incomplete list for a complete one. A restart of the store ends its previous session.
 func (v *View) PromiseStore(record *metapb.Store, version uint64) {
 	id := ident.StoreID(record.Id)
 	s := v.stores[id]
@@ -153,19 +147,19 @@ func (v *View) PromiseStore(record *metapb.Store, version uint64) {
 			}
 		}
 	}
-	if s.promised != nil && version <= s.version {
+	if s.record != nil && version <= s.version {
 		return
 	}
-	if s.promised.GetBoot() != record.Boot || record.State == metapb.StoreState_STORE_STATE_REMOVED {
+	if s.record.GetBoot() != record.Boot || record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		s.session++
-		s.told = false
+		s.hasFullReport = false
 	}
-	s.promised, s.version = record, version
+	s.record, s.version = record, version
 	v.storesVersion = max(v.storesVersion, version)
 	v.touchDirectory()
 }
 
-// Register takes in the record of a store that has just registered. The silence
+// Register applies the record of a store that has just registered. The silence
 // of a new store counts from now. That of a known one goes on, so that a store
 // which fails at each start still becomes down.
 func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
@@ -177,7 +171,7 @@ func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	}
 }
 
-// PromiseShard takes in a shard's record.
+// PromiseShard applies a shard's record.
 func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 	id := ident.ShardID(record.Id)
 	sh := v.shards[id]
@@ -185,18 +179,18 @@ func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 		sh = &shard{}
 		v.shards[id], v.inOrder = sh, nil
 	}
-	if sh.promised == nil || sh.promised.Generation < record.Generation {
+	if sh.record == nil || sh.record.Generation < record.Generation {
 		sh.lastLed = now
 	}
-	if sh.promised.GetSeal().GetAttempt() < record.GetSeal().GetAttempt() {
+	if sh.record.GetSeal().GetAttempt() < record.GetSeal().GetAttempt() {
 		sh.sealingSince, sh.lastSeal = now, now
 	}
-	for _, former := range sh.promised.GetStores() {
+	for _, former := range sh.record.GetStores() {
 		if s := v.stores[ident.StoreID(former)]; s != nil {
 			delete(s.hosts, id)
 		}
 	}
-	sh.promised, sh.updatedAt = record, now
+	sh.record, sh.updatedAt = record, now
 	for _, host := range record.Stores {
 		if s := v.stores[ident.StoreID(host)]; s != nil {
 			s.hosts[id] = sh
@@ -208,33 +202,31 @@ func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 // PromiseFounded says that no further first shard will come.
 func (v *View) PromiseFounded() { v.founded = true }
 
-// Founded reports whether all first shards are promised.
+// Founded reports whether all initial shards are recorded.
 func (v *View) Founded() bool { return v.founded }
 
 // StoreIDs lists the registered stores that were not removed.
 func (v *View) StoreIDs() []ident.StoreID {
 	var ids []ident.StoreID
 	for _, s := range v.sortedStores() {
-		if s.promised.State != metapb.StoreState_STORE_STATE_REMOVED {
+		if s.record.State != metapb.StoreState_STORE_STATE_REMOVED {
 			ids = append(ids, s.id())
 		}
 	}
 	return ids
 }
 
-// Founders lists the stores on which the first shards can be made: those that
-// run. A shard is formed by all of its first stores, so one that registered and
-// never comes back would keep it from that for ever.
+// Founders lists the running stores, on which the initial shards can be placed. A registered
+// store that never returns would block their formation.
 func (v *View) Founders(now time.Time) []ident.StoreID {
 	return slices.DeleteFunc(v.StoreIDs(), func(id ident.StoreID) bool {
 		s := v.stores[id]
-		return !s.told || s.absent || !v.connected(s, now)
+		return !s.hasFullReport || s.absent || !v.connected(s, now)
 	})
 }
 
-// Cramped lists those of the founders that will not take their part of the first
-// shards, which is need replicas for some. A shard that cannot be made on its
-// stores never has a leader, who alone could move it.
+// Cramped lists the founders whose limit is below their share of the initial shards, which is
+// up to need replicas. Such a shard would never get a leader, and so could not be moved.
 func (v *View) Cramped(founders []ident.StoreID) (need int, cramped []ident.StoreID) {
 	if len(founders) == 0 {
 		return 0, nil
@@ -249,10 +241,10 @@ func (v *View) Cramped(founders []ident.StoreID) (need int, cramped []ident.Stor
 	return need, cramped
 }
 
-// Stores lists the promised stores and their version.
+// Stores lists the recorded stores and their version.
 func (v *View) Stores() (version uint64, stores []*metapb.Store) {
 	for _, s := range v.sortedStores() {
-		stores = append(stores, s.promised)
+		stores = append(stores, s.record)
 	}
 	return v.storesVersion, stores
 }
@@ -266,7 +258,7 @@ func (v *View) sortedStores() []*store {
 	return all
 }
 
-// sortedShards lists the shards by id. Nobody may change the list.
+// sortedShards lists the shards by id. Callers must not modify the list.
 func (v *View) sortedShards() []*shard {
 	if v.inOrder != nil || len(v.shards) == 0 {
 		return v.inOrder
@@ -278,14 +270,14 @@ func (v *View) sortedShards() []*shard {
 	return v.inOrder
 }
 
-func (s *store) id() ident.StoreID  { return ident.StoreID(s.promised.Id) }
-func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.promised.Id) }
+func (s *store) id() ident.StoreID  { return ident.StoreID(s.record.Id) }
+func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.record.Id) }
 
-// state is the store's promised state unless its silence says otherwise. A
+// state is the store's recorded state unless its silence says otherwise. A
 // store that has not reported in this term counts as silent since its begin.
 func (v *View) state(s *store, now time.Time) metapb.StoreState {
-	if s.promised.State == metapb.StoreState_STORE_STATE_REMOVED {
-		return s.promised.State
+	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
+		return s.record.State
 	}
 	switch silence := v.silence(s, now); {
 	case silence > v.downAfter:
@@ -293,7 +285,7 @@ func (v *View) state(s *store, now time.Time) metapb.StoreState {
 	case silence > v.timing.Disconnected || s.lastReport.IsZero():
 		return metapb.StoreState_STORE_STATE_DISCONNECTED
 	}
-	return s.promised.State
+	return s.record.State
 }
 
 func (v *View) silence(s *store, now time.Time) time.Duration {

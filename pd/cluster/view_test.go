@@ -156,7 +156,7 @@ func TestAShardIsNamedFormedAndRun(t *testing.T) {
 
 // Store 3 was there when the shards were planned, and dies before it names
 // anything.
-func TestAShardBeginsWithoutWhoIsGone(t *testing.T) {
+func TestAShardIsFormedWithoutGoneStores(t *testing.T) {
 	w := newWorld(t)
 	w.pass(DownAfter)
 	w.report(1, false, reserved(1, 1))
@@ -166,10 +166,10 @@ func TestAShardBeginsWithoutWhoIsGone(t *testing.T) {
 	w.wants(len(w.Due(w.now)), 1)
 	w.wants(len(w.Formation(1, w.now).Members), 2)
 	w.pass(DownAfter)
-	w.wants(len(w.Due(w.now)), 0) // and now nobody is left
+	w.wants(len(w.Due(w.now)), 0) // and now no store is left
 }
 
-func TestNothingIsOrderedOnStaleBelief(t *testing.T) {
+func TestStaleReportsCauseNoInstructions(t *testing.T) {
 	w := newWorld(t)
 	w.connect(1, 1) // a new stream that has told nothing yet
 	w.wants(w.orders(1), "")
@@ -185,7 +185,7 @@ func TestNothingIsOrderedOnStaleBelief(t *testing.T) {
 	w.wants(len(w.Due(w.now)), 1)
 }
 
-func TestANameMustBeTheStoresOwn(t *testing.T) {
+func TestAReplicaIDMustBelongToItsStore(t *testing.T) {
 	w := newWorld(t)
 	stolen, future := reserved(1, 2), reserved(1, 1)
 	future.Peer = uint64(ident.NewPeerID(1, 2, 1)) // boot 2 has not been registered
@@ -225,7 +225,7 @@ func TestAHeartbeatMustComeFromWhomItClaims(t *testing.T) {
 		}
 	}
 	if _, err := w.Connect(nil); err == nil {
-		t.Error("nobody was let in")
+		t.Error("a stream without an identity was accepted")
 	}
 }
 
@@ -286,7 +286,7 @@ func inOneLine(findings []Finding) []string {
 	return words
 }
 
-func TestFullyReplicatedMeansAsOftenAsAPersonWants(t *testing.T) {
+func TestFullyReplicatedFollowsTheReplicaSetting(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
@@ -340,7 +340,7 @@ func TestFindingsNameWhatKeepsAShardFromRunning(t *testing.T) {
 	}
 	w.report(1, false, reserved(1, 1), reserved(2, 1))
 	w.report(2, false, reserved(1, 2), reserved(2, 2))
-	w.wants(inOneLine(w.Findings(w.now)), []string{"2 shards wait for store 3 to set up its replicas as ordered: look at its log"})
+	w.wants(inOneLine(w.Findings(w.now)), []string{"2 shards wait for store 3 to set up its replicas: look at its log"})
 
 	w.form()
 	lost := running(1, 3, 0, 0)
@@ -382,7 +382,7 @@ func TestAStoreIsOrderedAllThatConcernsIt(t *testing.T) {
 			store := rapid.IntRange(1, 4).Draw(rt, "store")
 			switch rapid.IntRange(0, 3).Draw(rt, "what") {
 			case 0:
-				record := proto.CloneOf(w.shards[ident.ShardID(id)].promised)
+				record := proto.CloneOf(w.shards[ident.ShardID(id)].record)
 				record.Stores = rapid.SliceOfNDistinct(rapid.Uint64Range(1, 4), 1, 4, rapid.ID[uint64]).Draw(rt, "stores")
 				w.PromiseShard(record, w.now)
 			case 1:

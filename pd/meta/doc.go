@@ -1,6 +1,5 @@
-// Package meta keeps what the placement driver has promised: the cluster's
-// identity and settings, stores and their boots, shards and their formations.
-// It lies in etcd and survives every change of leader.
+// Package meta stores the placement driver's records in etcd: the cluster's identity and
+// settings, stores and their boots, shards and their formations. keys.go has the layout.
 //
 // One driver leads at a time, for a Term. Every write of a term is a
 // transaction that holds only while the term's election key exists (Term.commit
@@ -9,9 +8,9 @@
 // package keeps no copy of what it reads: callers do, and must drop it with
 // their term.
 //
-// A write whose answer was lost may or may not have happened. Every verb here
-// can therefore be repeated: it reads what there is and goes on from there.
+// A write whose response was lost may have taken effect. Every method is therefore safe to
+// retry: it reads the current record and continues from there.
 //
-// What is believed rather than promised is pd/cluster's. Neither imports the
-// other; they share the messages of proto/metapb.
+// Soft state belongs to pd/cluster. Neither package imports the other; they share the messages
+// of proto/metapb.
 package meta

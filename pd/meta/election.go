@@ -23,9 +23,9 @@ type Candidate struct {
 
 // Electorate is the state of the election as etcd last told it.
 type Electorate struct {
-	// Leader is the zero Candidate if nobody leads.
+	// Leader is the zero Candidate if there is none.
 	Leader Candidate
-	// All are the drivers that live, the longest candidate first.
+	// All are the live drivers, the oldest candidacy first.
 	All []Candidate
 
 	// revision of etcd at which this held, and those that began each candidacy.
@@ -50,9 +50,8 @@ func (e Electorate) Addrs() []string {
 	return addrs
 }
 
-// Campaign waits until the candidate leads, and opens its term. The lease that
-// the candidacy hangs on lives for ttl after the last sign of life: as long
-// others wait for a leader that died.
+// Campaign waits until the candidate leads, and opens its term. Its lease expires ttl after
+// the last keepalive, so a dead leader is replaced after that time.
 func Campaign(ctx context.Context, etcd *clientv3.Client, self Candidate, ttl time.Duration) (*Term, error) {
 	if err := removePredecessors(ctx, etcd, self); err != nil {
 		return nil, err
@@ -64,8 +63,7 @@ func Campaign(ctx context.Context, etcd *clientv3.Client, self Candidate, ttl ti
 	if err != nil {
 		return nil, fmt.Errorf("get a lease from etcd: %w", err)
 	}
-	// The session hangs on the client's life, not on ctx: it must still be
-	// there to be revoked when ctx has ended.
+	// The session uses the client's context, so that it can be revoked after ctx ends.
 	session, err := concurrency.NewSession(etcd, concurrency.WithLease(lease.ID), concurrency.WithTTL(int(lease.TTL)))
 	if err != nil {
 		return nil, fmt.Errorf("keep a lease in etcd: %w", err)
@@ -96,11 +94,10 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 	return &Term{etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev()}, nil
 }
 
-// removePredecessors revokes what an earlier life under the same name left
-// behind, which saves waiting for its lease to end. It is safe even if that
-// life is not over: its writes then fail, for its election key is gone. At another
-// address it may well be another driver to which somebody gave the same name; the
-// two would depose each other for ever.
+// removePredecessors revokes the lease of an earlier process with this name and address
+// instead of waiting for it to expire. If that process still runs, its writes fail. The
+// address must match, or two drivers that were given one name would depose each other for
+// ever.
 func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candidate) error {
 	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
 	if err != nil {
@@ -113,15 +110,14 @@ func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candida
 		}
 		if c.Name == self.Name && c.Addr == self.Addr && kv.Lease != 0 {
 			if _, err := etcd.Revoke(ctx, clientv3.LeaseID(kv.Lease)); err != nil {
-				return fmt.Errorf("end the candidacy of an earlier life: %w", err)
+				return fmt.Errorf("revoke the candidacy of a previous process: %w", err)
 			}
 		}
 	}
 	return nil
 }
 
-// revoke gives a lease back. It is a courtesy to the next leader, who else
-// waits for the lease to end, so its failure does not matter.
+// revoke releases a lease. On failure the next leader waits for it to expire.
 func revoke(etcd *clientv3.Client, lease clientv3.LeaseID) {
 	const patience = time.Second
 	ctx, cancel := context.WithTimeout(etcd.Ctx(), patience)

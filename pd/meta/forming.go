@@ -51,7 +51,7 @@ func (f Formed) apply() *metapb.Shard {
 	checkMembers(f.Formation)
 	s := proto.CloneOf(f.Shard.Shard)
 	s.Generation, s.Formation = f.Formation.Generation, f.Formation
-	s.Stores = nil // who is left out has nothing of the shard and never had
+	s.Stores = nil // a store that is left out never had data of the shard
 	for _, m := range f.Formation.Members {
 		s.Stores = append(s.Stores, m.Store)
 	}

@@ -18,10 +18,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Founding is the plan of the first shards. It is written first and marked
-// done last; between the two a leader, whichever, writes the shards that are
-// still missing, a chunk at a time. The plan says all that is needed to make
-// the same shards again.
+// Founding is the bootstrap plan. It is written first and marked done last. It determines the
+// initial shards, so any leader can write the missing ones, a chunk at a time.
 type Founding struct {
 	FirstShard ident.ShardID   `json:"first_shard"`
 	Shards     int             `json:"shards"`
@@ -64,9 +62,8 @@ func randomCluster() ident.ClusterID {
 	}
 }
 
-// Found makes one step, which is one write, towards the first shards on these
-// stores, and reports whether the founding is done. Of a plan that exists
-// already the stores count, not these.
+// Found does one write of the bootstrap and reports whether it is complete. An existing plan
+// overrides the given stores.
 func (t *Term) Found(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) (done bool, err error) {
 	p, err := t.Read(ctx)
 	if err != nil {
@@ -151,10 +148,8 @@ func (p Promises) missing() []*metapb.Shard {
 	return slices.DeleteFunc(p.Founding.shards(), func(s *metapb.Shard) bool { return written[s.Id] })
 }
 
-// shards cuts the hash space evenly and deals the shards to the stores in a
-// circle: shard i lives on stores i, i+1, ... So each store hosts equally many,
-// give or take one, and each comes first, where the first leader tends to be,
-// equally often.
+// shards splits the hash space evenly and assigns shard i to stores i, i+1, ... This balances
+// replicas, and also first members, which tend to lead first.
 func (f Founding) shards() []*metapb.Shard {
 	var all []*metapb.Shard
 	for i, r := range partition.Even(f.Shards) {

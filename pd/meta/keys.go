@@ -17,19 +17,19 @@ import (
 // campaign if it finds a newer one (L8).
 const Format = uint32(level.Newest)
 
-// The layout in etcd. Values are JSON, so that etcdctl shows them to a person.
+// The layout in etcd. Values are JSON, so that they are readable with etcdctl.
 const (
 	root         = "/miruvor/"
 	formatKey    = root + "format"
 	clusterKey   = root + "cluster"
 	foundingKey  = root + "founding"
-	lastStoreKey = root + "ids/store" // the greatest store id ever given
-	lastShardKey = root + "ids/shard" // the greatest shard id ever given
-	// the greatest number that an operator may have had
+	lastStoreKey = root + "ids/store" // the highest store id ever given
+	lastShardKey = root + "ids/shard" // the highest shard id ever given
+	// the highest reserved operation number
 	lastOperatorKey = root + "ids/operator"
 	storePrefix     = root + "stores/"
 	shardPrefix     = root + "shards/"
-	// what a person asked of placement
+	// placement settings, pauses and admin requests
 	steeringKey = root + "steering"
 	// settings that releases of level 1 do not have
 	laterSettingsKey = root + "settings"

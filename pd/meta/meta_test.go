@@ -102,7 +102,7 @@ func TestNumbersOfOperatorsAreNeverReused(t *testing.T) {
 	}
 }
 
-func TestWhoIsNotWhoTheyClaimIsRefused(t *testing.T) {
+func TestAFalseIdentityIsRefused(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	admit(t, term, request("x", 5, 50))
 	admit(t, term, request("y", 1, 10))
@@ -117,7 +117,7 @@ func TestWhoIsNotWhoTheyClaimIsRefused(t *testing.T) {
 		{"somebody else's id", func(r *pdpb.RegisterRequest) { r.Store = 2 }, []string{"store 2", "y, not x"}},
 		{"an id that was never given", func(r *pdpb.RegisterRequest) { r.Store = 9 }, []string{"store 9 is not registered"}},
 		{"no directory", func(r *pdpb.RegisterRequest) { r.DirectoryId = "" }, []string{"directory_id"}},
-		{"a boot too great", func(r *pdpb.RegisterRequest) { r.Boot = ident.MaxBoot + 1 }, []string{"beyond"}},
+		{"a boot too high", func(r *pdpb.RegisterRequest) { r.Boot = ident.MaxBoot + 1 }, []string{"beyond"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			req := request("x", 5, 50)
@@ -197,7 +197,7 @@ func TestOnlyAFormerLifeIsDeposed(t *testing.T) {
 	}
 }
 
-// A leader may die after any step; whoever comes next must end up with the same
+// A leader may die after any step; the next one must end up with the same
 // shards.
 func TestAFoundingIsResumedAfterAnyStep(t *testing.T) {
 	const shards = 2*chunk + 5

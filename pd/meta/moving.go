@@ -12,13 +12,12 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// maxShardStores bounds S of a shard: more than any group has members and moves
-// under way. It is what stops a planner that adds stores and never drops one.
+// maxShardStores bounds a shard's allowed stores, above any real need. It stops a planner that
+// adds stores and never drops one.
 const maxShardStores = 32
 
-// AddStore adds a store to those that may host a voter of a shard. It must be
-// done before anybody hears that the store shall be one (R23). Adding one that
-// is there already changes nothing.
+// AddStore allows a store to host a voter of a shard. It must precede any instruction that
+// adds the replica (R23). It is idempotent.
 func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {
 	switch {
 	case slices.Contains(s.Stores, uint64(store)):
@@ -29,9 +28,8 @@ func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shar
 	return t.setStores(ctx, s, append(slices.Clone(s.Stores), uint64(store)))
 }
 
-// DropStore takes a store out of those. The caller has seen that it may leave
-// (cluster.MayLeave), and discards its data only afterwards. Dropping one that
-// is not there changes nothing.
+// DropStore removes an allowed store. The caller checks cluster.MayLeave before, and discards
+// the data only afterwards. It is idempotent.
 func (t *Term) DropStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {
 	i := slices.Index(s.Stores, uint64(store))
 	if i < 0 {

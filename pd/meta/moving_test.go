@@ -55,7 +55,7 @@ func TestStoresComeIntoAShardAndLeaveIt(t *testing.T) {
 	again, err = term.DropStore(t.Context(), dropped, 2)
 	wants(again, err, 1, 3, 4)
 
-	// Whoever planned on an older record has planned in vain.
+	// A plan based on an older record fails.
 	if _, err := term.DropStore(t.Context(), added, 1); !errors.Is(err, ErrConflict) {
 		t.Errorf("dropped a store from a record that has changed: %v", err)
 	}

@@ -20,13 +20,13 @@ type Cluster struct {
 	Settings *pdpb.ClusterSettings `json:"settings"`
 }
 
-// Store is a promised store and the revision that last changed it.
+// Store is a recorded store and the revision that last changed it.
 type Store struct {
 	*metapb.Store
 	Revision int64
 }
 
-// Shard is a promised shard and the revision that last changed it.
+// Shard is a recorded shard and the revision that last changed it.
 type Shard struct {
 	*metapb.Shard
 	Revision int64
@@ -58,7 +58,7 @@ func ReadCluster(ctx context.Context, etcd clientv3.KV) (Cluster, bool, error) {
 	return c, err == nil, err
 }
 
-// Read returns all promises.
+// Read returns all records.
 func (t *Term) Read(ctx context.Context) (Promises, error) {
 	stores, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {
@@ -73,7 +73,7 @@ func (t *Term) Read(ctx context.Context) (Promises, error) {
 	}
 	founding, err := t.etcd.Get(ctx, foundingKey, clientv3.WithRev(revision))
 	if err != nil {
-		return Promises{}, fmt.Errorf("read the founding from etcd: %w", err)
+		return Promises{}, fmt.Errorf("read the bootstrap plan from etcd: %w", err)
 	}
 	return promises(stores.Kvs, shards.Kvs, founding.Kvs)
 }

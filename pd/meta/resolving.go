@@ -11,9 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Resolved is a shard and its next record: what it is, how its generation ends,
-// and how the next one begins are one key, so that a driver which decides on
-// something old changes nothing (RECOVERY R23).
+// Resolved is a shard and its next record. Shard, seal and formation share one key, so a
+// decision based on a stale record changes nothing (R23).
 type Resolved struct {
 	Shard Shard
 	Next  *metapb.Shard
@@ -94,8 +93,7 @@ func (t *Term) resolve(ctx context.Context, resolved []Resolved, conditions []cl
 	return next, nil
 }
 
-// check holds a next record against the one before: what was promised once is
-// never taken back.
+// check asserts that the next record reverts nothing in the previous one.
 func (r *Resolved) check() {
 	was, next := r.Shard, r.Next
 	invariant.True(next.Id == was.Id && next.Version == was.Version && proto.Equal(next.Range, was.Range),
@@ -106,7 +104,7 @@ func (r *Resolved) check() {
 	case was.Generation + 1:
 		checkMembers(next.Formation)
 		invariant.True(was.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING,
-			"shard %d is formed anew, and its generation %d has not ended", was.Id, was.Generation)
+			"shard %d is recovered before its generation %d has ended", was.Id, was.Generation)
 	default:
 		invariant.True(false, "shard %d in generation %d cannot be formed in generation %d", was.Id, was.Generation, next.Generation)
 	}
@@ -115,6 +113,6 @@ func (r *Resolved) check() {
 func checkMembers(f *metapb.Formation) {
 	for _, m := range f.Members {
 		invariant.True(uint64(ident.PeerID(m.Id).Store()) == m.Store,
-			"peer %v is not a name that store %d can have minted", ident.PeerID(m.Id), m.Store)
+			"peer %v is not a replica ID of store %d", ident.PeerID(m.Id), m.Store)
 	}
 }

@@ -13,18 +13,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Steering is what a person asked of placement, and the revision that last
-// changed it.
+// Steering is the record of placement settings, pauses and admin requests, with its revision.
 type Steering struct {
 	*pdpb.Steering
 	Revision int64
 }
 
-// ReadSteering returns what was asked; nothing if nobody ever asked.
+// ReadSteering returns the record, empty if it was never written.
 func (t *Term) ReadSteering(ctx context.Context) (Steering, error) {
 	resp, err := t.etcd.Get(ctx, steeringKey)
 	if err != nil {
-		return Steering{}, fmt.Errorf("read what was asked of placement from etcd: %w", err)
+		return Steering{}, fmt.Errorf("read the placement settings from etcd: %w", err)
 	}
 	s := Steering{Steering: &pdpb.Steering{}}
 	if len(resp.Kvs) > 0 {
@@ -43,7 +42,7 @@ func (t *Term) ReadSteering(ctx context.Context) (Steering, error) {
 	return s, err
 }
 
-// Steer replaces what was asked, as it was read.
+// Steer replaces the record if it is unchanged since it was read.
 func (t *Term) Steer(ctx context.Context, read Steering, next *pdpb.Steering) (Steering, error) {
 	writes, err := steeringWrites(next)
 	if err != nil {
@@ -86,8 +85,8 @@ func knownAtFirstLevel(setting string) bool {
 	return false
 }
 
-// ChangeStore changes the record of a registered store. The change may be made
-// several times, on what another one left.
+// ChangeStore changes the record of a registered store. After a conflict it calls change again
+// on the newer record.
 func (t *Term) ChangeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) (Store, error) {
 	for range maxAttempts {
 		old, err := t.readStore(ctx, id)
@@ -112,8 +111,7 @@ func (t *Term) ChangeStore(ctx context.Context, id ident.StoreID, change func(*m
 	return Store{}, fmt.Errorf("change store %v: %w, %d times in a row", id, ErrConflict, maxAttempts)
 }
 
-// ReserveOperators sets count numbers aside that no operator of any term has,
-// those after last.
+// ReserveOperators reserves the count operation numbers after last, unique across terms.
 func (t *Term) ReserveOperators(ctx context.Context, count uint64) (last uint64, err error) {
 	n, err := t.readNumber(ctx, lastOperatorKey)
 	if err != nil {
@@ -123,5 +121,5 @@ func (t *Term) ReserveOperators(ctx context.Context, count uint64) (last uint64,
 	return n.value, err
 }
 
-// Refuse is a refusal in words.
+// Refuse formats a Refusal.
 func Refuse(format string, args ...any) error { return refuse(format, args...) }

@@ -110,7 +110,7 @@ func (t *Term) admit(ctx context.Context, k known, req *pdpb.RegisterRequest) (S
 }
 
 // check holds the claimed identity against the record: a directory has one
-// store id for ever, a boot is never used twice (RECOVERY R1).
+// store id for ever, a boot is never used twice (R1).
 func (k known) check(req *pdpb.RegisterRequest) error {
 	if req.Store != 0 {
 		switch {
@@ -155,10 +155,9 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 		[]clientv3.Op{last.put(uint64(id)), clientv3.OpPut(directory, encodeNumber(uint64(id)))})
 }
 
-// updateStore writes the record even if it says the same already: then the
-// answer to an earlier request was lost, and other stores may have been told of
-// later records meanwhile, without this one. Only a still later one is news to
-// them.
+// updateStore writes the record even if it is unchanged. An earlier response was lost in that
+// case, and other stores may have received a later store list without this record. Only a new
+// revision reaches them.
 func (t *Term) updateStore(ctx context.Context, old Store, req *pdpb.RegisterRequest) (Store, error) {
 	s := described(proto.CloneOf(old.Store), req)
 	return t.writeStore(ctx, s, []clientv3.Cmp{unchanged(storeKey(ident.StoreID(s.Id)), old.Revision)}, nil)

@@ -46,8 +46,7 @@ type Term struct {
 // Revision numbers the term: later terms have greater ones.
 func (t *Term) Revision() uint64 { return uint64(t.revision) }
 
-// Done is closed when the lease could not be kept: the term is over, or as
-// good as.
+// Done is closed when the lease cannot be renewed: the term is over or about to be.
 func (t *Term) Done() <-chan struct{} { return t.session.Done() }
 
 // Resign ends the term and lets the next candidate lead at once.

@@ -12,40 +12,40 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// historySize bounds what is remembered of operators that ended.
+// historySize bounds what is remembered of operations that ended.
 const historySize = 1000
 
-// Controller keeps the operators of one term, at most one per shard.
+// Controller keeps the operations of one term, at most one per shard.
 type Controller struct {
-	last    uint64 // the greatest number given
+	last    uint64 // the highest number given
 	running map[ident.ShardID]*Operator
 	history []Record // the oldest first
 	misses  map[ident.StoreID]misses
 }
 
-// Record is what is remembered of an operator that ended.
+// Record is what is remembered of an operation that ended.
 type Record struct {
 	*Operator
 	Ended time.Time
-	// Outcome is "done", or says what came between.
+	// Outcome is "done" or the reason for the failure.
 	Outcome string
 }
 
-// Done is the outcome of an operator that reached its layout.
+// Done is the outcome of an operation that reached its layout.
 const Done = "done"
 
-// timeout begins the outcome of an operator that took too long.
+// timeout begins the outcome of an operation that took too long.
 const timeout = "timed out"
 
-// NewController opens the books of a term.
+// NewController returns an empty controller for a term.
 func NewController() *Controller {
 	return &Controller{running: make(map[ident.ShardID]*Operator), misses: make(map[ident.StoreID]misses)}
 }
 
-// Take takes an operator on. It fails if the shard has one already.
+// Take starts an operation. It fails if the shard already has one.
 func (c *Controller) Take(op *Operator, now time.Time) error {
 	if other := c.running[op.Shard]; other != nil {
-		return fmt.Errorf("operator %d of %s is under way for shard %v: %s; wait for it or cancel it",
+		return fmt.Errorf("operation %d of %s is running for shard %v: %s; wait for it or cancel it",
 			other.Number, other.By, op.Shard, other.Why)
 	}
 	c.last++
@@ -54,16 +54,16 @@ func (c *Controller) Take(op *Operator, now time.Time) error {
 	return nil
 }
 
-// Last is the greatest number given.
+// Last is the highest number given.
 func (c *Controller) Last() uint64 { return c.last }
 
-// CountFrom has the next operator follow a number that another term gave.
+// CountFrom continues the numbering of an earlier term.
 func (c *Controller) CountFrom(last uint64) { c.last = last }
 
-// On is the operator of a shard, nil if it has none.
+// On is the operation of a shard, nil if it has none.
 func (c *Controller) On(shard ident.ShardID) *Operator { return c.running[shard] }
 
-// Asked is the operator that a request has begun, even if it has ended since;
+// Asked is the operation that a request has begun, even if it has ended since;
 // nil if there is none.
 func (c *Controller) Asked(nonce uint64) *Operator {
 	for _, op := range c.running {
@@ -79,7 +79,7 @@ func (c *Controller) Asked(nonce uint64) *Operator {
 	return nil
 }
 
-// Running lists what is under way, the oldest first.
+// Running lists what is in progress, the oldest first.
 func (c *Controller) Running() []*Operator {
 	all := make([]*Operator, 0, len(c.running))
 	for _, op := range c.running {
@@ -96,24 +96,23 @@ func (c *Controller) History() []Record {
 	return all
 }
 
-// Cancel ends an operator by its number. What it left half done is finished or
-// undone by the schedulers.
+// Cancel ends an operation by its number. The schedulers complete or roll back partial
+// changes.
 func (c *Controller) Cancel(number uint64, why string, now time.Time) (Record, error) {
 	for _, op := range c.running {
 		if op.Number == number {
 			return c.end(op, "cancelled: "+why, now), nil
 		}
 	}
-	return Record{}, fmt.Errorf("operator %d is not under way", number)
+	return Record{}, fmt.Errorf("operation %d is not running", number)
 }
 
-// Cancelled reports whether an operator was ended so.
+// Cancelled reports whether an operation was ended so.
 func (c *Controller) Cancelled(number uint64, why string) bool {
 	return slices.ContainsFunc(c.history, func(r Record) bool { return r.Number == number && r.Outcome == "cancelled: "+why })
 }
 
-// Book enters into the ledger what all operators under way will have changed, and
-// whom former ones did not reach.
+// Book adds the effects of running operations and the misses of earlier ones to the ledger.
 func (c *Controller) Book(s *placement.Scene) {
 	c.bookMisses(s)
 	for _, op := range c.running {
@@ -123,14 +122,14 @@ func (c *Controller) Book(s *placement.Scene) {
 	}
 }
 
-// Advance ends what is done, has become impossible or takes too long, and
-// returns what to do for the rest, and what ended.
+// Advance ends operations that are done, impossible or timed out. It returns the next actions
+// of the others, and the ended ones.
 func (c *Controller) Advance(p *cluster.Picture) (acts []*Act, ended []Record) {
 	for _, op := range c.Running() {
 		sh := p.Shard(op.Shard)
-		if outcome := op.look(p, sh); outcome != "" {
+		if outcome := op.advance(p, sh); outcome != "" {
 			if timedOut := strings.HasPrefix(outcome, timeout); timedOut || outcome == Done {
-				c.learn(op, timedOut, p.At)
+				c.updateMisses(op, timedOut, p.At)
 			}
 			ended = append(ended, c.end(op, outcome, p.At))
 			continue
@@ -152,14 +151,13 @@ func (c *Controller) end(op *Operator, outcome string, now time.Time) Record {
 	return r
 }
 
-// look finds the step that is under way, and the outcome if the operator is at
-// its end.
-func (op *Operator) look(p *cluster.Picture, sh *cluster.ShardInfo) (outcome string) {
+// advance finds the current step, and the outcome if the operation has ended.
+func (op *Operator) advance(p *cluster.Picture, sh *cluster.ShardInfo) (outcome string) {
 	switch {
 	case sh == nil || sh.Generation != op.Generation:
-		return "the shard was formed anew"
-	case sh.Barred != "":
-		return sh.Barred
+		return "the shard was recovered"
+	case sh.Blocked != "":
+		return sh.Blocked
 	}
 	if lost := op.lostTarget(p, sh); lost != "" {
 		return lost
@@ -177,7 +175,7 @@ func (op *Operator) look(p *cluster.Picture, sh *cluster.ShardInfo) (outcome str
 	step := op.Steps[at]
 	if limit := step.Timeout(sh); p.At.Sub(op.since) > limit {
 		outcome = fmt.Sprintf(timeout+": %q got no further for %v", step, limit)
-	} else if limit = op.longest(sh); p.At.Sub(op.Began) > limit {
+	} else if limit = op.totalTimeout(sh); p.At.Sub(op.Began) > limit {
 		outcome = fmt.Sprintf(timeout+": not done after %v", limit)
 	}
 	if outcome != "" && op.waits != "" {
@@ -186,18 +184,16 @@ func (op *Operator) look(p *cluster.Picture, sh *cluster.ShardInfo) (outcome str
 	return outcome
 }
 
-// longest bounds an operator whose steps are undone by others as often as they
-// are done.
-func (op *Operator) longest(sh *cluster.ShardInfo) (sum time.Duration) {
+// totalTimeout bounds an operation whose steps keep being undone.
+func (op *Operator) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	for _, s := range op.Steps {
 		sum += s.Timeout(sh)
 	}
 	return 3 * sum
 }
 
-// lostMember says which member is gone whose shard is only being evened out:
-// that is not worth waiting for, and repair is. What is urgent goes on, for it
-// may be that repair itself.
+// lostMember says which member is gone, so that a balancing operation yields to repair. An
+// urgent operation continues: it may be that repair.
 func (op *Operator) lostMember(p *cluster.Picture) string {
 	if op.Urgent {
 		return ""
@@ -210,7 +206,7 @@ func (op *Operator) lostMember(p *cluster.Picture) string {
 	return ""
 }
 
-// lostTarget says which newcomer's store is no place for a replica any more.
+// lostTarget says which target store is gone or draining.
 func (op *Operator) lostTarget(p *cluster.Picture, sh *cluster.ShardInfo) string {
 	for _, step := range op.Steps {
 		add, ok := step.(AddLearner)
@@ -227,8 +223,7 @@ func (op *Operator) lostTarget(p *cluster.Picture, sh *cluster.ShardInfo) string
 	return ""
 }
 
-// act is what to do for the step under way. A shard without a leader that is
-// heard from is left alone.
+// act returns the action of the current step, none while no leader reports.
 func (op *Operator) act(p *cluster.Picture, sh *cluster.ShardInfo) *Act {
 	step := op.Steps[op.at]
 	if sh.Leader == 0 {

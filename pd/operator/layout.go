@@ -9,11 +9,10 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// Layout is who replicates a shard. Each list is sorted.
+// Layout lists the stores of a shard's replicas. Each list is sorted.
 type Layout struct {
 	Voters, Learners []ident.StoreID
-	// Leader is one of the voters; in a layout that is aimed at, zero means
-	// whoever does.
+	// Leader is one of the voters. In a target layout zero means any.
 	Leader ident.StoreID
 }
 
@@ -62,7 +61,7 @@ func (l Layout) Has(store ident.StoreID) bool {
 	return slices.Contains(l.Voters, store) || slices.Contains(l.Learners, store)
 }
 
-// String writes the form people see: "1 2 3*", the leader starred, learners in
+// String writes the form users see: "1 2 3*", the leader starred, learners in
 // brackets.
 func (l Layout) String() string {
 	var words []string

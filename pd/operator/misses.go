@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// firstPause is how long a store is given nothing after something did not get
-	// there; each further miss doubles it, up to longestPause.
+	// firstPause is how long a store is avoided after a miss. Each further miss doubles it, up to
+	// longestPause.
 	firstPause   = time.Minute
 	longestPause = 16 * time.Minute
 )
 
-// misses is how often in a row a replica or a leadership did not get to a store
-// in time. A store that reports may all the same be out of reach of the others;
-// it stays empty, and would look like the best place for everything.
+// misses counts consecutive replica or leader transfers to a store that timed out. A store may
+// send heartbeats and yet be unreachable for its peers. It stays empty, and would always look
+// like the best target.
 type misses struct {
 	row  int
 	last time.Time
@@ -25,12 +25,12 @@ type misses struct {
 // pause is how long the store is left alone after the last miss.
 func (m misses) pause() time.Duration { return min(firstPause<<min(m.row-1, 10), longestPause) }
 
-// learn takes in whether what an operator sent has got there.
-func (c *Controller) learn(op *Operator, timedOut bool, now time.Time) {
+// updateMisses records the outcome of an operation.
+func (c *Controller) updateMisses(op *Operator, timedOut bool, now time.Time) {
 	if timedOut {
 		if to := target(op.Steps[op.at]); to != 0 {
 			m := c.misses[to]
-			if !op.Began.Before(m.last) { // what was on its way together is one miss
+			if !op.Began.Before(m.last) { // concurrent transfers count as one miss
 				m.row++
 			}
 			c.misses[to] = misses{m.row, now}
@@ -42,7 +42,7 @@ func (c *Controller) learn(op *Operator, timedOut bool, now time.Time) {
 	}
 }
 
-// target is who receives something in a step, zero if nobody does.
+// target returns the receiving store of a step, or zero.
 func target(s Step) ident.StoreID {
 	switch s := s.(type) {
 	case AddLearner:
@@ -53,8 +53,7 @@ func target(s Step) ident.StoreID {
 	return 0
 }
 
-// bookMisses enters which stores are to be left alone. What did not get to a store
-// that was away says nothing of it when it is back.
+// bookMisses marks the stores to avoid. Misses of a disconnected store are forgotten.
 func (c *Controller) bookMisses(s *placement.Scene) {
 	for id, m := range c.misses {
 		switch at := s.Place(id); {

@@ -12,35 +12,33 @@ import (
 
 // Operator changes one shard from one layout to another.
 type Operator struct {
-	// Number is given when it is taken on. Numbers grow within a term.
+	// Number is assigned at the start. Numbers grow within a term.
 	Number     uint64
 	Shard      ident.ShardID
 	Generation uint32
 	// By is the scheduler, or "admin", and Why its reason in words.
 	By, Why string
-	// Nonce is that of the request with which a person asked for it, zero if
-	// there is none.
+	// Nonce identifies the admin request, zero if there is none.
 	Nonce    uint64
 	From, To Layout
 	Steps    []Step
 	Bytes    uint64
-	// Urgent: redundancy hangs on it, or a person waits for it.
+	// Urgent: it restores redundancy, or an administrator waits for it.
 	Urgent bool
 
 	Began time.Time
-	// at is the step that is under way, since when, and how many bytes had come
-	// when it last got on.
+	// at is the current step, with the time and bytes received at its last progress.
 	at       int
 	since    time.Time
 	received uint64
-	// waits is why nothing is ordered at the moment.
+	// waits is why the step is blocked.
 	waits string
 }
 
-// New plans an operator for a shard.
+// New plans an operation for a shard.
 func New(p *cluster.Picture, sh *cluster.ShardInfo, to Layout, by, why string) (*Operator, error) {
-	if sh.Barred != "" {
-		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Barred)
+	if sh.Blocked != "" {
+		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Blocked)
 	}
 	from := Of(sh)
 	steps, err := Plan(from, to, func(on ident.StoreID) bool {
@@ -67,12 +65,12 @@ func (op *Operator) Moves() bool {
 // Wants reports whether a store is to be a member in the end.
 func (op *Operator) Wants(store ident.StoreID) bool { return op.To.Has(store) }
 
-// Step is the step that is under way, its number from 1, and why it waits.
+// Step is the step that is in progress, its number from 1, and why it waits.
 func (op *Operator) Step() (at int, step Step, waits string) {
 	return op.at + 1, op.Steps[min(op.at, len(op.Steps)-1)], op.waits
 }
 
-// Received is how much of the states on their way has come.
+// Received returns the progress of the operation's snapshots.
 func (op *Operator) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	for _, s := range op.Steps {
 		add, ok := s.(AddLearner)
@@ -90,7 +88,7 @@ func (op *Operator) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	return bytes
 }
 
-// Book enters into the ledger what the operator will have changed.
+// Book adds the operation's effect to the ledger.
 func (op *Operator) Book(s *placement.Scene, sh *cluster.ShardInfo) {
 	s.Operators++
 	for _, id := range slices.Concat(op.To.Voters, op.To.Learners) {
@@ -108,23 +106,23 @@ func (op *Operator) Book(s *placement.Scene, sh *cluster.ShardInfo) {
 			s.PutState(s.Picture, sh.Leader.Store(), add.Store, sh)
 		}
 	}
-	if heir := op.Heir(sh); heir != 0 && heir != sh.Leader.Store() {
+	if transferee := op.Transferee(sh); transferee != 0 && transferee != sh.Leader.Store() {
 		s.PutLeader(s.Picture, sh.Leader.Store(), sh, -1)
-		s.PutLeader(s.Picture, heir, sh, 1)
+		s.PutLeader(s.Picture, transferee, sh, 1)
 	}
 }
 
-// Heir is who leads in the end, zero if whoever leads now.
-func (op *Operator) Heir(sh *cluster.ShardInfo) (heir ident.StoreID) {
+// Transferee returns the final leader, zero if the leader does not change.
+func (op *Operator) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID) {
 	for _, step := range op.Steps {
 		if t, ok := step.(TransferLeader); ok && !t.Done(sh) {
-			heir = t.To
+			transferee = t.To
 		}
 	}
-	return heir
+	return transferee
 }
 
-// Fits reports whether the limits leave room for the operator.
+// Fits reports whether the limits leave room for the operation.
 func (op *Operator) Fits(s *placement.Scene, sh *cluster.ShardInfo) bool {
 	limit := func(n int) int {
 		if op.Urgent {
@@ -142,6 +140,6 @@ func (op *Operator) Fits(s *placement.Scene, sh *cluster.ShardInfo) bool {
 	if op.Moves() && s.Accounts[leader].Outgoing >= limit(s.Rules.StoreOutgoing) {
 		return false
 	}
-	heir := op.Heir(sh)
-	return heir == 0 || s.Accounts[leader].Transfers < limit(s.Rules.StoreTransfers)
+	transferee := op.Transferee(sh)
+	return transferee == 0 || s.Accounts[leader].Transfers < limit(s.Rules.StoreTransfers)
 }

@@ -36,11 +36,11 @@ func check(from, to Layout, live func(ident.StoreID) bool) error {
 	case from.Leader == 0:
 		return fmt.Errorf("the shard has no leader")
 	case len(to.Voters) == 0:
-		return fmt.Errorf("nobody would be left")
+		return fmt.Errorf("no voter would be left")
 	case to.Leader != 0 && !slices.Contains(to.Voters, to.Leader):
-		return fmt.Errorf("store %v shall lead and is no voter", to.Leader)
+		return fmt.Errorf("store %v cannot lead: it is not a voter", to.Leader)
 	case to.Leader != 0 && to.Leader != from.Leader && !live(to.Leader):
-		return fmt.Errorf("store %v shall lead and does not live", to.Leader)
+		return fmt.Errorf("store %v cannot lead: it is not live", to.Leader)
 	case !majority(from.Voters, live):
 		return fmt.Errorf("no majority of the voters %v lives", from.Voters)
 	}
@@ -51,12 +51,12 @@ func check(from, to Layout, live func(ident.StoreID) bool) error {
 	}
 	for _, s := range minus(slices.Concat(to.Voters, to.Learners), slices.Concat(from.Voters, from.Learners)) {
 		if !live(s) {
-			return fmt.Errorf("store %v does not live", s)
+			return fmt.Errorf("store %v is not live", s)
 		}
 	}
 	for _, s := range minus(to.Voters, from.Voters) {
 		if !live(s) {
-			return fmt.Errorf("the learner on store %v does not live", s)
+			return fmt.Errorf("the learner on store %v is not live", s)
 		}
 	}
 	if !majority(to.Voters, live) {
@@ -85,12 +85,12 @@ func (p *planner) exchange() error {
 		p.change(promote, remove)
 		return nil
 	}
-	if heir := p.heir(remove); heir != 0 {
-		p.transfer(heir, remove)
+	if transferee := p.transferee(remove); transferee != 0 {
+		p.transfer(transferee, remove)
 		p.change(promote, remove)
 		return nil
 	}
-	// Nobody who stays could lead already.
+	// No current voter that stays can lead.
 	if len(promote) == 0 {
 		return fmt.Errorf("store %v leads, and no other live voter stays", p.leader)
 	}
@@ -98,17 +98,17 @@ func (p *planner) exchange() error {
 		return fmt.Errorf("no majority of %v would live", grown)
 	}
 	p.change(promote, nil)
-	heir := promote[0]
+	transferee := promote[0]
 	if slices.Contains(promote, p.to.Leader) {
-		heir = p.to.Leader
+		transferee = p.to.Leader
 	}
-	p.transfer(heir, remove)
+	p.transfer(transferee, remove)
 	p.change(nil, remove)
 	return nil
 }
 
-// heir is a live voter that stays: the wanted leader if it is one.
-func (p *planner) heir(remove []ident.StoreID) ident.StoreID {
+// transferee picks a live voter that stays, preferably the target leader.
+func (p *planner) transferee(remove []ident.StoreID) ident.StoreID {
 	stay := slices.DeleteFunc(minus(p.from.Voters, remove), func(s ident.StoreID) bool { return !p.live(s) })
 	switch {
 	case slices.Contains(stay, p.to.Leader):

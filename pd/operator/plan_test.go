@@ -58,14 +58,14 @@ func TestPlans(t *testing.T) {
 			"promote store 4, 5, 6; transfer the leadership to store 4; remove store 1, 2, 3"},
 
 		{"1 2 3", "1 2 4", everybody, "error: the shard has no leader"},
-		{"1* 2 3", "1 2 4", but(4), "error: store 4 does not live"},
-		{"1* 2 3 (4)", "1 2 4", but(4), "error: the learner on store 4 does not live"},
+		{"1* 2 3", "1 2 4", but(4), "error: store 4 is not live"},
+		{"1* 2 3 (4)", "1 2 4", but(4), "error: the learner on store 4 is not live"},
 		{"1* 2 3", "1 2 4", but(2, 3), "error: no majority of the voters [1 2 3] lives"},
 		{"1* 2 3", "1 2", but(2), "error: no majority of [1 2] would live"},
 		{"1* 2 3", "2", but(2), "error: no majority of [2] would live"},
-		{"1* 2 3", "1 2* 3", but(2), "error: store 2 shall lead and does not live"},
-		{"1* 2 3", "1 2 3 4*", but(4), "error: store 4 shall lead and does not live"},
-		{"1* 2 3", "", everybody, "error: nobody would be left"},
+		{"1* 2 3", "1 2* 3", but(2), "error: store 2 cannot lead: it is not live"},
+		{"1* 2 3", "1 2 3 4*", but(4), "error: store 4 cannot lead: it is not live"},
+		{"1* 2 3", "", everybody, "error: no voter would be left"},
 		{"1* 2 3", "1 2 (3)", everybody, "error: store 3 cannot be a voter and a learner"},
 	} {
 		steps, err := Plan(parse(c.from), parse(c.to), c.live)

@@ -11,29 +11,26 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Step is one step of an operator. It judges what it is shown and remembers
-// nothing, so a step that was undone by somebody else is simply taken again.
+// Step is one step of an operation. It is stateless, so a step that was undone runs again.
 type Step interface {
 	fmt.Stringer
 	// Done reports whether there is nothing left to do.
 	Done(sh *cluster.ShardInfo) bool
-	// Hindrance says why nothing may be ordered now; empty means go on.
+	// Hindrance says why the step must wait; empty if it need not.
 	Hindrance(p *cluster.Picture, sh *cluster.ShardInfo) string
 	// Act is what to do now. Nil means wait.
 	Act(sh *cluster.ShardInfo) *Act
-	// Timeout is how long the step may last without getting on.
+	// Timeout is how long the step may last without progress.
 	Timeout(sh *cluster.ShardInfo) time.Duration
 }
 
-// Act is what a step wants done: something to be promised, or an order to a
-// store.
+// Act is a step's next action: a change of the record or an instruction to a store.
 type Act struct {
 	Shard ident.ShardID
-	// Host is a store that is to be promised as one that may host a voter, before
-	// anybody hears of it (RECOVERY R23). Zero if there is an order.
+	// Host is a store to record as allowed, before any instruction names it (R23). Zero if Order
+	// is set.
 	Host ident.StoreID
-	// To is who is ordered to do Order, which lacks its shard, and its fence if it
-	// is a change.
+	// To receives Order. The caller fills in the shard, and the fence of a change.
 	To    ident.StoreID
 	Order *pdpb.Order
 }
@@ -54,20 +51,20 @@ type TransferLeader struct {
 }
 
 const (
-	// slowestBytes is the rate, per second, that a state on its way has at least.
+	// slowestBytes is the lowest expected snapshot rate, per second.
 	slowestBytes    = 1 << 20
 	addTimeout      = 2 * time.Minute
 	changeTimeout   = time.Minute
 	transferTimeout = 15 * time.Second
 )
 
-// Done implements Step.
+// Done reports whether the replica is a voter, or a live learner that has caught up.
 func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 	p := sh.Peer(s.Store)
 	return p != nil && (p.Votes() || p.Learns() && p.Live && p.CaughtUp)
 }
 
-// Hindrance implements Step.
+// Hindrance waits for the store to connect.
 func (s AddLearner) Hindrance(p *cluster.Picture, _ *cluster.ShardInfo) string {
 	if store := p.Store(s.Store); store == nil || !store.Connected() {
 		return fmt.Sprintf("store %v is not connected", s.Store)
@@ -75,7 +72,7 @@ func (s AddLearner) Hindrance(p *cluster.Picture, _ *cluster.ShardInfo) string {
 	return ""
 }
 
-// Act implements Step.
+// Act allows the store, then adds its empty replica to the group.
 func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Peer(s.Store) != nil {
 		return nil // it catches up
@@ -88,7 +85,7 @@ func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 			return change(sh, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER, Peer: uint64(name)})
 		}
 	}
-	return nil // what was promised makes the store create a replica
+	return nil // the record makes the store create a replica
 }
 
 // Timeout implements Step.
@@ -114,8 +111,8 @@ func (s Change) Done(sh *cluster.ShardInfo) bool {
 	return !sh.Joint
 }
 
-// Hindrance implements Step. What was planned on another day may have become
-// dangerous, so both configurations are counted again.
+// Hindrance counts the live voters of both configurations again, because the plan may have
+// become unsafe.
 func (s Change) Hindrance(_ *cluster.Picture, sh *cluster.ShardInfo) string {
 	for _, id := range s.Promote {
 		switch p := sh.Peer(id); {
@@ -128,7 +125,7 @@ func (s Change) Hindrance(_ *cluster.Picture, sh *cluster.ShardInfo) string {
 		}
 	}
 	if slices.Contains(s.Remove, sh.Leader.Store()) {
-		return fmt.Sprintf("store %v leads and is to go", sh.Leader.Store())
+		return fmt.Sprintf("store %v is to be removed but still leads", sh.Leader.Store())
 	}
 	var before, after, beforeLive, afterLive int
 	for i := range sh.Peers {
@@ -211,7 +208,7 @@ func (s TransferLeader) Hindrance(_ *cluster.Picture, sh *cluster.ShardInfo) str
 // Act implements Step.
 func (s TransferLeader) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
-		return nil // no transfers in a joint configuration (RECOVERY P-8)
+		return nil // no transfers in a joint configuration (P-8)
 	}
 	to := sh.Peer(s.To)
 	return order(sh, &pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: uint64(to.ID), ConfIndex: sh.Conf}}})
@@ -225,7 +222,7 @@ func (s TransferLeader) String() string {
 	return fmt.Sprintf("transfer the leadership to store %v", s.To)
 }
 
-// change is an order to the leader, on top of the configuration that is known.
+// change builds an instruction to the leader, based on the known configuration.
 func change(sh *cluster.ShardInfo, changes ...*pdpb.PeerChange) *Act {
 	return order(sh, &pdpb.Order{Step: &pdpb.Order_Change{Change: &pdpb.Change{ConfIndex: sh.Conf, Changes: changes}}})
 }

@@ -53,7 +53,7 @@ func TestAChangeIsCountedAgainWhenItIsOrdered(t *testing.T) {
 		{"1 2 3* (4)", []ident.StoreID{1, 2}, Change{Promote: []ident.StoreID{4}, Remove: []ident.StoreID{1}}, "only 1 of 3 voters live"},
 		{"1 2 3* (4)", []ident.StoreID{4}, Change{Promote: []ident.StoreID{4}, Remove: []ident.StoreID{1}}, "is not running"},
 		{"1 2 3*", nil, Change{Promote: []ident.StoreID{4}}, "is not a member yet"},
-		{"1 2 3*", nil, Change{Remove: []ident.StoreID{3}}, "leads and is to go"},
+		{"1 2 3*", nil, Change{Remove: []ident.StoreID{3}}, "is to be removed but still leads"},
 	} {
 		got := c.step.Hindrance(stores(5), shardOf(c.shard, c.dead...))
 		if got == "" != (c.want == "") || !strings.Contains(got, c.want) {
@@ -85,7 +85,7 @@ func TestANewcomerIsPromisedNamedAndTakenIn(t *testing.T) {
 	}
 }
 
-// Whoever takes the leadership back from the store that it was given to, or
+// Anything that takes the leadership back from the store that it was given to, or
 // gives it back to the one that shall leave: the step is taken again.
 func TestAStepThatWasUndoneIsTakenAgain(t *testing.T) {
 	p, from := stores(4), shardOf("1* 2 3")
@@ -139,11 +139,11 @@ func TestAnOperatorEndsWithAReason(t *testing.T) {
 	}
 	for want, happen := range map[string]func(*cluster.Picture){
 		"timed out":               func(p *cluster.Picture) { p.At = p.At.Add(time.Hour) },
-		"the shard was formed":    func(p *cluster.Picture) { p.Shards[0].Generation = 2 },
+		"the shard was recovered": func(p *cluster.Picture) { p.Shards[0].Generation = 2 },
 		"store 4 is gone":         func(p *cluster.Picture) { p.Stores[3].State = metapb.StoreState_STORE_STATE_DOWN },
 		"repair comes first":      func(p *cluster.Picture) { p.Stores[1].State = metapb.StoreState_STORE_STATE_DOWN },
 		"store 4 is being drain":  func(p *cluster.Picture) { p.Stores[3].Draining = true },
-		"it is being formed anew": func(p *cluster.Picture) { p.Shards[0].Barred = "it is being formed anew" },
+		"it is being recovered":   func(p *cluster.Picture) { p.Shards[0].Blocked = "it is being recovered" },
 	} {
 		c, p := begin()
 		happen(p)

@@ -1,10 +1,8 @@
-// Package placement says where a replica may stand and where it would stand
-// best. Rules are what a person asks for; a Scene lays them over a picture of
-// the cluster and a ledger of what each store carries, counting what operators
-// under way will change; a chain of filters refuses stores, each with a reason
-// that a person can read, and the best of the rest is chosen.
+// Package placement chooses stores for replicas and leaders. A Scene combines the Rules
+// (rules.go, settings.go), a picture of the cluster, and a ledger of each store's load that
+// includes running operations. Filters (filters.go) reject stores with a readable reason, and
+// the best remaining store is chosen.
 //
-// It is pure: no goroutine, clock, lock or I/O. A scene belongs to whoever
-// opened it and lives for one pass. It must not import pd/meta, pd/operator or
-// pd/schedule.
+// It is pure: no goroutine, clock, lock or I/O. A scene has one owner and lasts one pass. It
+// must not import pd/meta, pd/operator or pd/schedule.
 package placement

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// filter refuses candidates. Why is asked only for people, so a pass spends
-// nothing on words.
+// filter rejects candidates. The reason is formatted only for explanations, not in a normal
+// pass.
 type filter struct {
 	name    string
 	refuses func(s *Scene, q *Question, at int) bool
@@ -55,7 +55,7 @@ var holdsFilter = filter{
 		if q.Shard.Peer(s.Stores[at].ID) != nil {
 			return "it has a replica of the shard"
 		}
-		return "it is still giving up a former replica of the shard"
+		return "it is still removing a former replica of the shard"
 	},
 }
 
@@ -63,7 +63,7 @@ var steadyFilter = filter{
 	"steady",
 	func(s *Scene, _ *Question, at int) bool { return s.Stores[at].Unsteady },
 	func(*Scene, *Question, int) string {
-		return "it came and went, or stood still, several times lately; it must stay for a while first"
+		return "it reconnected or was unresponsive several times lately; it must be stable for a while first"
 	},
 }
 
@@ -71,7 +71,7 @@ var reachFilter = filter{
 	"reach",
 	func(s *Scene, _ *Question, at int) bool { return s.Accounts[at].Shunned },
 	func(s *Scene, _ *Question, at int) string {
-		return fmt.Sprintf("what was to go there did not arrive, %s in a row: can the other stores reach it? It is tried again in some minutes", plural.Of(s.Accounts[at].Misses, "time"))
+		return fmt.Sprintf("transfers to it timed out %s in a row: can the other stores reach it? It is tried again in some minutes", plural.Of(s.Accounts[at].Misses, "time"))
 	},
 }
 
@@ -137,8 +137,7 @@ var replicasFilter = filter{
 	},
 }
 
-// replicas is how many a store has or is about to, and the bound that it has
-// itself, zero if it tells none.
+// replicas returns a store's count including incoming ones, and its own limit or zero.
 func (s *Scene) replicas(at int) (has, own int) {
 	return max(s.Stores[at].Replicas, s.Accounts[at].Replicas), s.Stores[at].MaxReplicas
 }
@@ -154,8 +153,8 @@ var diskFilter = filter{
 	},
 }
 
-// diskUse is the part of a store's disk that is in use when everything that is
-// on its way, and the shard asked for, has come.
+// diskUse is the used fraction of a store's disk once incoming snapshots and this shard have
+// arrived.
 func (s *Scene) diskUse(q *Question, at int) float64 {
 	store := &s.Stores[at]
 	used := float64(store.CapacityBytes-min(store.AvailableBytes, store.CapacityBytes)) + s.Accounts[at].IncomingBytes

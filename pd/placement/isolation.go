@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// topology knows how far apart stores stand. Label values are numbers here,
-// for a pass compares them very often.
+// topology measures the isolation between stores. Label values are interned as numbers,
+// because a pass compares them often.
 type topology struct {
 	depth int
 	// codes has depth numbers per store; stores with one value of a label have
@@ -19,8 +19,7 @@ type topology struct {
 	level int
 	// labelled: some store has one of the labels at all.
 	labelled bool
-	// steps are what nearness is for stores that differ in each label, and in
-	// none.
+	// steps holds the nearness for each result of apart.
 	steps []float64
 }
 
@@ -65,7 +64,7 @@ func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }
 
-// crowd is how near a store stands to others.
+// crowd sums a store's nearness to others.
 func (t *topology) crowd(at int, others []ident.StoreID, p *cluster.Picture) float64 {
 	if !t.labelled {
 		return 0

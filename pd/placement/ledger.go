@@ -7,19 +7,18 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// Account is what one store carries, or will once everything under way is done.
+// Account is a store's load once all running operations are done.
 type Account struct {
 	Replicas, Leaders int
 	Bytes             float64
 	// Heat is the traffic of the shards that it leads, in requests per second.
 	Heat float64
-	// States on their way to and from the store, bytes that are still to come,
-	// and leaderships that change.
+	// Snapshots to and from the store, bytes still to come, and leader transfers.
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
-	// Misses is how often in a row something did not get to the store, Shunned that
-	// it is not to be tried again yet.
+	// Misses counts consecutive transfers to the store that timed out. Shunned: it is still
+	// avoided.
 	Misses  int
 	Shunned bool
 }
@@ -27,12 +26,11 @@ type Account struct {
 // Ledger keeps the accounts of all stores, in the order of the picture.
 type Ledger struct {
 	Accounts []Account
-	// Operators counts what is under way.
+	// Operators counts what is in progress.
 	Operators int
-	// unit is what a replica weighs beside its bytes: as much as the mean one
-	// holds, but no less than an empty one costs in memory and files. So stores are balanced by count while shards are empty or alike,
-	// by bytes as well where they differ, and one figure serves for both: were
-	// there two, one balance could undo the other's work for ever.
+	// unit is a replica's fixed cost in bytes: the mean size, but at least emptyBytes. So one
+	// score balances by count while shards are empty or alike, and also by size when they differ.
+	// Two scores could undo each other's moves for ever.
 	unit float64
 }
 
@@ -62,11 +60,11 @@ func newLedger(p *cluster.Picture) *Ledger {
 	return l
 }
 
-// Burden is what a replica of a shard weighs.
+// Burden is the load of one replica of a shard.
 func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes) + l.unit }
 
-// Load is what a store carries in proportion to its weight. What a store of
-// weight zero still has weighs as if it were full.
+// Load is a store's burden relative to its weight. A store of weight zero counts as full while
+// it has replicas.
 func (l *Ledger) Load(p *cluster.Picture, at int) float64 {
 	return share(l.burden(at), p.Stores[at].Weight)
 }
@@ -83,7 +81,7 @@ func (l *Ledger) burden(at int) float64 {
 	return a.Bytes + float64(a.Replicas)*l.unit
 }
 
-// PutReplica books a replica of a shard on a store, or with n = -1 its going.
+// PutReplica adds a replica to a store's account, or removes it with n = -1.
 func (l *Ledger) PutReplica(p *cluster.Picture, on ident.StoreID, sh *cluster.ShardInfo, n int) {
 	if at := p.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
@@ -91,7 +89,7 @@ func (l *Ledger) PutReplica(p *cluster.Picture, on ident.StoreID, sh *cluster.Sh
 	}
 }
 
-// PutLeader books the leadership of a shard on a store, or with n = -1 its going.
+// PutLeader adds a leader to a store's account, or removes it with n = -1.
 func (l *Ledger) PutLeader(p *cluster.Picture, on ident.StoreID, sh *cluster.ShardInfo, n int) {
 	if at := p.Place(on); at >= 0 {
 		l.Accounts[at].Leaders += n
@@ -100,7 +98,7 @@ func (l *Ledger) PutLeader(p *cluster.Picture, on ident.StoreID, sh *cluster.Sha
 	}
 }
 
-// PutState books the state of a shard that is on its way between two stores.
+// PutState accounts for a snapshot in flight between two stores.
 func (l *Ledger) PutState(p *cluster.Picture, from, to ident.StoreID, sh *cluster.ShardInfo) {
 	if at := p.Place(from); at >= 0 {
 		l.Accounts[at].Outgoing++

@@ -35,9 +35,9 @@ func TestEachFilterRefusesAndSaysWhy(t *testing.T) {
 		{"state", "it is down", func(_ *Scene, s *cluster.StoreInfo) { s.State = metapb.StoreState_STORE_STATE_DOWN }},
 		{"state", "it is being drained", func(_ *Scene, s *cluster.StoreInfo) { s.Draining = true }},
 		{"state", "it may be stopping", func(_ *Scene, s *cluster.StoreInfo) { s.Absent = true }},
-		{"holds", "it is still giving up a former replica", func(s *Scene, _ *cluster.StoreInfo) { s.Shards[0].Hosts = []ident.StoreID{1, 2} }},
-		{"steady", "it came and went, or stood still, several times", func(_ *Scene, s *cluster.StoreInfo) { s.Unsteady = true }},
-		{"reach", "did not arrive, 3 times in a row", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].Misses, s.Accounts[1].Shunned = 3, true }},
+		{"holds", "it is still removing a former replica", func(s *Scene, _ *cluster.StoreInfo) { s.Shards[0].Hosts = []ident.StoreID{1, 2} }},
+		{"steady", "it reconnected or was unresponsive several times", func(_ *Scene, s *cluster.StoreInfo) { s.Unsteady = true }},
+		{"reach", "timed out 3 times in a row", func(s *Scene, _ *cluster.StoreInfo) { s.Accounts[1].Misses, s.Accounts[1].Shunned = 3, true }},
 		{"slow", "its writes take far longer", func(_ *Scene, s *cluster.StoreInfo) { s.Slow = true }},
 		{"weight", "its weight is 0", func(_ *Scene, s *cluster.StoreInfo) { s.Weight = 0 }},
 		{"replicas", "it has 256 replicas, and placement.store-replicas is 256", func(_ *Scene, s *cluster.StoreInfo) { s.Replicas = 256 }},
@@ -109,7 +109,7 @@ func TestWantedIsOddUnlessAskedFor(t *testing.T) {
 	}
 }
 
-func TestRulesRefuseWhatCannotBe(t *testing.T) {
+func TestInvalidRulesAreRefused(t *testing.T) {
 	if err := (Rules{}).WithDefaults().Validate(); err != nil {
 		t.Error(err)
 	}
@@ -118,7 +118,7 @@ func TestRulesRefuseWhatCannotBe(t *testing.T) {
 		`isolation "street"`: func(r *Rules) { r.Isolation = "street" },
 		"disk stop 1.5":      func(r *Rules) { r.DiskStop = 1.5 },
 		"limit -1":           func(r *Rules) { r.Operators = -1 },
-		"given up after":     func(r *Rules) { r.DeadAfter = 1 },
+		"replica.dead-after": func(r *Rules) { r.DeadAfter = 1 },
 		"hot share":          func(r *Rules) { r.HotShare = 1 },
 	} {
 		r := Rules{}.WithDefaults()

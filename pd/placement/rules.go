@@ -7,19 +7,16 @@ import (
 	"time"
 )
 
-// Rules are what a person asks of placement.
+// Rules are the placement settings.
 type Rules struct {
-	// Replicas is how many voters each shard shall have. Default 3. Fewer
-	// while there are fewer stores, but an odd number: two withstand no more
-	// than one.
+	// Replicas is the target number of voters per shard. Default 3. With fewer stores it is a
+	// lower odd number: two tolerate no more failures than one.
 	Replicas int
-	// Labels are the names of labels that say where a store stands, the widest
-	// first. Default zone, rack, host. Replicas of a shard stand as far apart
-	// as they can.
+	// Labels name a store's failure domains, the widest first. Default zone, rack, host. Replicas
+	// of a shard are spread as widely as possible.
 	Labels []string
-	// Isolation is the label that no two replicas of a shard may share, whatever
-	// it costs. Default none: apart is better, but together is better than not
-	// at all.
+	// Isolation is the label that no two replicas of a shard may share. Default none: a poorly
+	// isolated replica is better than a missing one.
 	Isolation string
 
 	// DiskStop is the part of a store's disk beyond which it takes no replica.
@@ -30,23 +27,21 @@ type Rules struct {
 	// more there are.
 	StoreReplicas int
 
-	// StoreIncoming and StoreOutgoing bound the states on their way to and from
-	// a store at once. Default 4. More is sooner done and more felt by clients.
+	// StoreIncoming and StoreOutgoing bound a store's concurrent snapshots. Default 4. Higher
+	// values finish sooner and slow clients more.
 	StoreIncoming, StoreOutgoing int
-	// StoreTransfers bounds the leaderships on their way to or from a store at
-	// once. Default 8.
+	// StoreTransfers bounds a store's concurrent leader transfers. Default 8.
 	StoreTransfers int
-	// Operators bounds what is under way in the cluster. Default 256.
+	// Operators bounds the cluster's concurrent operations. Default 256.
 	Operators int
 
 	// DisconnectedAfter is how long a store may be silent before it counts as
 	// disconnected and is given nothing more. Default 5 s. DownAfter is how long
 	// before it counts as down and its replicas are rebuilt elsewhere. Default
-	// 5 min: longer than a restart of a machine, for rebuilding is dear.
+	// 5 min: longer than a restart of a machine, for rebuilding is expensive.
 	DisconnectedAfter, DownAfter time.Duration
-	// DeadAfter is how long a name may be missing on a store that is connected
-	// before it is given up. Default 30 s: a replica that lost its log is back
-	// under a new name far sooner, by itself.
+	// DeadAfter is how long a replica may be missing on a connected store before it is replaced.
+	// Default 30 s: one that lost its log rejoins far sooner.
 	DeadAfter time.Duration
 	// HotShare is how many times the mean of all stores' traffic one store may
 	// lead before leaders are moved for it. Default 1.5. HotFloor is the
@@ -98,7 +93,7 @@ func (r Rules) WithDefaults() Rules {
 	return r
 }
 
-// Validate says what cannot be.
+// Validate reports invalid values.
 func (r Rules) Validate() error {
 	var errs []error
 	check := func(ok bool, format string, args ...any) {
@@ -107,7 +102,7 @@ func (r Rules) Validate() error {
 		}
 	}
 	check(r.Replicas >= 1 && r.Replicas <= 7, "replicas %d: %s", r.Replicas, replicasHint)
-	check(len(r.Labels) <= 8, "%d labels say where a store stands: at most 8 make sense", len(r.Labels))
+	check(len(r.Labels) <= 8, "placement.labels has %d labels: give at most 8", len(r.Labels))
 	check(r.Isolation == "" || slices.Contains(r.Labels, r.Isolation),
 		"placement.isolation %q must be one of placement.labels %v", r.Isolation, r.Labels)
 	check(r.DiskStop > 0 && r.DiskStop <= 0.98, "disk stop %v: choose a part of the disk up to 0.98", r.DiskStop)
@@ -117,15 +112,14 @@ func (r Rules) Validate() error {
 	}
 	check(r.DisconnectedAfter >= 2*time.Second, "disconnected after %v: at least 2s, stores report every second", r.DisconnectedAfter)
 	check(r.DownAfter > r.DisconnectedAfter, "store.down-after (%v) must be longer than store.disconnected-after (%v)", r.DownAfter, r.DisconnectedAfter)
-	check(r.DeadAfter >= time.Second, "a name given up after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
+	check(r.DeadAfter >= time.Second, "replica.dead-after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
 	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)
 	check(r.RaiseAfter >= time.Second, "level.raise-after %v: at least 1s; `miructl cluster level raise` skips the wait", r.RaiseAfter)
 	return errors.Join(errs...)
 }
 
-// Wanted is how many voters a shard shall have where that many stores, or
-// places apart, can hold one.
+// Wanted is the target number of voters, given that many stores or failure domains.
 func (r Rules) Wanted(places int) int {
 	n := min(r.Replicas, places)
 	if n < r.Replicas && n%2 == 0 {

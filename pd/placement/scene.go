@@ -17,11 +17,11 @@ type Scene struct {
 	// AnyDiskLow says that a connected store is low on disk.
 	AnyDiskLow bool
 	topology   topology
-	// wanted is how many voters a shard shall have on these stores.
+	// wanted is how many voters a shard should have on these stores.
 	wanted int
 }
 
-// NewScene opens a scene. Its ledger knows nothing yet of operators under way.
+// NewScene opens a scene. Its ledger knows nothing yet of operations in progress.
 func NewScene(p *cluster.Picture, r Rules) *Scene {
 	s := &Scene{Picture: p, Rules: r, Ledger: newLedger(p), topology: newTopology(p, r)}
 	s.wanted = r.Wanted(s.topology.places(func(at int) bool { return p.Stores[at].MayHost() }, len(p.Stores)))
@@ -29,27 +29,26 @@ func NewScene(p *cluster.Picture, r Rules) *Scene {
 	return s
 }
 
-// Wanted is how many voters each shard shall have on the stores that there are.
+// Wanted is how many voters each shard should have on the stores that there are.
 func (s *Scene) Wanted() int { return s.wanted }
 
-// Question asks which store shall take a replica, or lead.
+// Question asks which store should take a replica, or lead.
 type Question struct {
 	Shard *cluster.ShardInfo
-	// Kept are the stores whose replicas stay: a newcomer shall stand apart
-	// from them.
+	// Kept are the stores whose replicas stay. The new one is isolated from them.
 	Kept []ident.StoreID
-	// Urgent: redundancy hangs on it, or a person waits for it. Half of every
-	// limit is kept for such.
+	// Urgent: it restores redundancy, or an administrator waits for it. Half of every limit is
+	// reserved for urgent work.
 	Urgent bool
 }
 
-// Admits reports whether no filter refuses a store a replica.
+// Admits reports whether a store passes all filters for a new replica.
 func (s *Scene) Admits(q *Question, at int) bool {
 	return s.passes(hosting, q, at)
 }
 
-// AdmitsLeader reports whether no filter refuses a store, which must have a
-// replica of the shard, its leadership.
+// AdmitsLeader reports whether a store passes all filters for leading. It must have a replica
+// of the shard.
 func (s *Scene) AdmitsLeader(q *Question, at int) bool {
 	return s.passes(leading, q, at)
 }
@@ -63,9 +62,8 @@ func (s *Scene) passes(chain []filter, q *Question, at int) bool {
 	return true
 }
 
-// Host chooses the store that takes a replica: of those that no filter
-// refuses, the one that stands farthest from the replicas that stay, and of
-// these the one that carries least. False if there is none.
+// Host chooses the store for a replica: of those that pass the filters the best isolated, then
+// the least loaded. False if there is none.
 func (s *Scene) Host(q *Question) (ident.StoreID, bool) {
 	best, bestCrowd, bestLoad := -1, 0.0, 0.0
 	for at := range s.Stores {
@@ -92,11 +90,11 @@ func (s *Scene) Crowd(at int, others []ident.StoreID) float64 {
 	return s.topology.crowd(at, others, s.Picture)
 }
 
-// Labelled reports whether any store says where it stands.
+// Labelled reports whether any store has a placement label.
 func (s *Scene) Labelled() bool { return s.topology.labelled }
 
-// Leader chooses who of the candidates leads: of those that no filter refuses,
-// the one whose store leads least. False if there is none.
+// Leader chooses the candidate that passes the filters and leads the fewest shards. False if
+// there is none.
 func (s *Scene) Leader(q *Question, candidates []ident.StoreID) (ident.StoreID, bool) {
 	best, bestShare := -1, 0.0
 	for _, id := range candidates {
@@ -120,15 +118,14 @@ func (s *Scene) LeaderShare(at, more int) float64 {
 	return share(float64(s.Accounts[at].Leaders+more), s.Stores[at].Weight)
 }
 
-// Verdict is what became of one candidate.
+// Verdict is the result of the filters for one candidate.
 type Verdict struct {
 	Store ident.StoreID
 	// Filter refused it, because of Why. Both are empty if none did.
 	Filter, Why string
 }
 
-// HostVerdicts says of every store what stands against a replica there, the
-// admitted ones first.
+// HostVerdicts returns every store's verdict for a new replica, admitted stores first.
 func (s *Scene) HostVerdicts(q *Question) []Verdict {
 	all := make([]Verdict, 0, len(s.Stores))
 	for at := range s.Stores {
@@ -176,11 +173,10 @@ func (s *Scene) Clashes(at int, others []ident.StoreID) bool {
 	return s.topology.clash(at, others, s.Picture) != 0
 }
 
-// HostVerdict says of one store what stands against a replica there.
+// HostVerdict returns one store's verdict for a new replica.
 func (s *Scene) HostVerdict(q *Question, at int) Verdict { return s.verdict(hosting, q, at) }
 
-// HostRefusal is the filter that refuses a store a replica, empty if none does. It
-// spends nothing on words.
+// HostRefusal names the filter that rejects a store, if any, without formatting a reason.
 func (s *Scene) HostRefusal(q *Question, at int) string {
 	for i := range hosting {
 		if hosting[i].refuses(s, q, at) {

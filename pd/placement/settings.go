@@ -20,7 +20,7 @@ const replicasHint = "give an odd number from 1 to 7"
 
 var errUnknown = errors.New("this release has no such setting")
 
-// Setting is one rule by its name, as people read and set it.
+// Setting is one rule by its name, as users read and set it.
 type Setting struct {
 	Name, About string
 	field       func(*Rules) any
@@ -29,18 +29,18 @@ type Setting struct {
 // Settings lists the rules that can be set.
 func Settings() []Setting {
 	return []Setting{
-		{ReplicasSetting, "voters that each shard shall have", func(r *Rules) any { return &r.Replicas }},
-		{LabelsSetting, "labels that say where a store stands, the widest first", func(r *Rules) any { return &r.Labels }},
+		{ReplicasSetting, "target number of voters per shard", func(r *Rules) any { return &r.Replicas }},
+		{LabelsSetting, "labels that name a store's failure domains, the widest first", func(r *Rules) any { return &r.Labels }},
 		{IsolationSetting, "label that no two replicas of a shard may share; empty: none", func(r *Rules) any { return &r.Isolation }},
-		{"placement.disk-stop", "part of its disk beyond which a store takes no replica", func(r *Rules) any { return &r.DiskStop }},
-		{"placement.store-replicas", "replicas that a store takes at most", func(r *Rules) any { return &r.StoreReplicas }},
-		{"limit.store-incoming", "states on their way to a store at once", func(r *Rules) any { return &r.StoreIncoming }},
-		{"limit.store-outgoing", "states on their way from a store at once", func(r *Rules) any { return &r.StoreOutgoing }},
-		{"limit.store-transfers", "leaderships on their way to or from a store at once", func(r *Rules) any { return &r.StoreTransfers }},
-		{"limit.operators", "operators under way at once", func(r *Rules) any { return &r.Operators }},
+		{"placement.disk-stop", "fraction of disk use above which a store gets no new replica", func(r *Rules) any { return &r.DiskStop }},
+		{"placement.store-replicas", "maximum replicas per store", func(r *Rules) any { return &r.StoreReplicas }},
+		{"limit.store-incoming", "maximum concurrent snapshots to a store", func(r *Rules) any { return &r.StoreIncoming }},
+		{"limit.store-outgoing", "maximum concurrent snapshots from a store", func(r *Rules) any { return &r.StoreOutgoing }},
+		{"limit.store-transfers", "maximum concurrent leader transfers to or from a store", func(r *Rules) any { return &r.StoreTransfers }},
+		{"limit.operators", "maximum concurrent operations", func(r *Rules) any { return &r.Operators }},
 		{"store.disconnected-after", "silence after which a store counts as disconnected", func(r *Rules) any { return &r.DisconnectedAfter }},
 		{"store.down-after", "silence after which a store counts as down and is rebuilt elsewhere", func(r *Rules) any { return &r.DownAfter }},
-		{"replica.dead-after", "how long a name may be missing on a connected store before it is given up", func(r *Rules) any { return &r.DeadAfter }},
+		{"replica.dead-after", "how long a replica may be missing on a connected store before it is replaced", func(r *Rules) any { return &r.DeadAfter }},
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},

@@ -13,11 +13,10 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planBalance moves replicas from stores that carry most to those that carry
-// least. A replica moves only over a gap of at least 1.5 times what it weighs, so
-// that the receiver then carries at most half of it more than the giver. The sum
-// of squares of what stores carry falls with every move, so the moves come to an
-// end; and to be moved back, the replica would have to weigh three times less.
+// planBalance moves replicas from the most to the least loaded stores. The gap must be at
+// least 1.5 times the replica's burden, so the target ends at most half a burden above the
+// source. Every move lowers the sum of squared loads, so balancing converges. A replica moves
+// back only if it shrinks to a third.
 func planBalance(ps *pass) {
 	targets := ps.byLoad()
 	if len(targets) == 0 {
@@ -29,17 +28,17 @@ func planBalance(ps *pass) {
 	}
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
-		source := ps.carriesMost(spent)
+		source := ps.mostLoaded(spent)
 		if source < 0 || ps.mostOver(source, targets[0], heaviest) < ps.LeastBurden() {
-			return // nor can anybody who carries less give anything
+			return // less loaded stores cannot move anything either
 		}
-		spent[source] = !ps.relieve(source, targets, heaviest)
-		ps.sink(targets)
+		spent[source] = !ps.moveReplicaOff(source, targets, heaviest)
+		ps.sortByLoad(targets)
 	}
 }
 
-// carriesMost is the store that carries most of those that are not spent.
-func (ps *pass) carriesMost(spent []bool) int {
+// mostLoaded returns the most loaded store that is not spent.
+func (ps *pass) mostLoaded(spent []bool) int {
 	most := -1
 	for at := range ps.Stores {
 		if ps.Stores[at].Connected() && !spent[at] && (most < 0 || ps.Load(ps.Picture, at) > ps.Load(ps.Picture, most)) {
@@ -61,8 +60,8 @@ func (ps *pass) byLoad() []int {
 	return all
 }
 
-// sink sorts stores by load. All but two stand right already, usually.
-func (ps *pass) sink(stores []int) {
+// sortByLoad sorts stores of which usually only two are out of order.
+func (ps *pass) sortByLoad(stores []int) {
 	for i := 1; i < len(stores); i++ {
 		at, load := stores[i], ps.Load(ps.Picture, stores[i])
 		j := i
@@ -73,11 +72,11 @@ func (ps *pass) sink(stores []int) {
 	}
 }
 
-// relieve moves one replica off a store.
-func (ps *pass) relieve(from int, targets []int, heaviest float64) bool {
+// moveReplicaOff moves one replica off a store.
+func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	for _, to := range targets {
 		if ps.mostOver(from, to, heaviest) < ps.LeastBurden() {
-			return false // nor has anybody after it room for anything
+			return false // later stores have no room either
 		}
 		limit := ps.mostToMove(from, to)
 		if limit < ps.LeastBurden() {
@@ -97,12 +96,12 @@ func (ps *pass) relieve(from int, targets []int, heaviest float64) bool {
 }
 
 // gapShare is the part of a move's effect on both ends that the gap between them
-// must have. At 1 the receiver would never carry more than the giver, and stores
+// must have. At 1 the receiver would never carry more than the source, and stores
 // with 25 and 23 replicas could stay so for a few bytes; at 0.5 moves could be
 // undone.
 const gapShare = 0.75
 
-// mostToMove is the greatest burden that may go from one store to another.
+// mostToMove is the largest burden that may move from one store to another.
 func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.Stores[from].Weight <= 0 {
 		return math.Inf(1)
@@ -110,20 +109,19 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
 }
 
-// mostOver is the greatest burden that may go over the gap between two stores,
-// whoever stands at its ends: a replica weighs least on the heaviest store.
+// mostOver bounds the burden that may move over this gap between any two stores: a replica
+// counts least on the store with the highest weight.
 func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 	return ps.gap(from, to) * heaviest / (2 * gapShare)
 }
 
 func (ps *pass) gap(from, to int) float64 { return ps.Load(ps.Picture, from) - ps.Load(ps.Picture, to) }
 
-// pick chooses the shard to move: the one whose size is nearest to what each
-// replica would have to hold for number and bytes to come out even together; of
-// equals rather one that the giver does not lead. -1 if there is none.
+// pick chooses the shard whose size is nearest to targetBytes, so that counts and bytes even
+// out together. Ties prefer one that the source does not lead. -1 if there is none.
 func (ps *pass) pick(from, to int, limit float64) int {
 	hosted, _ := ps.shardsOf()
-	leaver, want := ps.Stores[from].ID, ps.wantedBytes(from, to)
+	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)
 	best, bestOff, bestLed := -1, 0.0, false
 	var buffer [8]ident.StoreID
 	for _, i := range hosted[from] {
@@ -135,7 +133,7 @@ func (ps *pass) pick(from, to int, limit float64) int {
 		if ps.Burden(sh) > limit || best >= 0 && (off > bestOff || off == bestOff && (led || !bestLed)) {
 			continue
 		}
-		q := placement.Question{Shard: sh, Kept: keptBeside(sh, leaver, buffer[:0])}
+		q := placement.Question{Shard: sh, Kept: otherVoters(sh, leaver, buffer[:0])}
 		if ps.movable(int(i)) && ps.Admits(&q, to) && ps.Crowd(to, q.Kept) <= ps.Crowd(from, q.Kept) && ps.canSend(sh) {
 			best, bestOff, bestLed = int(i), off, led
 		}
@@ -143,9 +141,9 @@ func (ps *pass) pick(from, to int, limit float64) int {
 	return best
 }
 
-// wantedBytes is how much each replica that moves should hold: the giver's
+// targetBytes is how much each replica that moves should hold: the source's
 // surplus of bytes over its surplus of replicas.
-func (ps *pass) wantedBytes(from, to int) float64 {
+func (ps *pass) targetBytes(from, to int) float64 {
 	wf, wt := ps.Stores[from].Weight, ps.Stores[to].Weight
 	if wf <= 0 {
 		return 0
@@ -158,7 +156,7 @@ func (ps *pass) wantedBytes(from, to int) float64 {
 	return max(0, bytes/replicas)
 }
 
-// canSend reports whether the leader's store may send another state.
+// canSend reports whether the leader's store may send another snapshot.
 func (ps *pass) canSend(sh *cluster.ShardInfo) bool {
 	at := ps.Place(sh.Leader.Store())
 	return at >= 0 && ps.Accounts[at].Outgoing < max(1, ps.Rules.StoreOutgoing/2)
@@ -179,7 +177,7 @@ func (ps *pass) carried(at int) string {
 func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 	i := ps.index(sh)
 	if !ps.movable(i) {
-		ps.say("a shard moves for balance only when all its voters live, have caught up, and it has no operator")
+		ps.say("a shard moves for balance only when all its voters are live and caught up, and it has no operation")
 		return
 	}
 	targets := ps.byLoad()
@@ -188,7 +186,7 @@ func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 		if from < 0 {
 			continue
 		}
-		q := &placement.Question{Shard: sh, Kept: keptBeside(sh, sh.Peers[j].Store(), nil)}
+		q := &placement.Question{Shard: sh, Kept: otherVoters(sh, sh.Peers[j].Store(), nil)}
 		ps.say("off store %v, which carries %s", sh.Peers[j].Store(), ps.carried(from))
 		ps.show(func() []placement.Verdict { return ps.HostVerdicts(q) })
 		for _, to := range targets {
@@ -202,7 +200,7 @@ func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 
 func (ps *pass) sayGap(sh *cluster.ShardInfo, from, to int) {
 	if ps.Burden(sh) > ps.mostToMove(from, to) {
-		ps.say("store %v, the best one, carries %s: too little less than store %v for the move to even anything out",
+		ps.say("store %v, the best one, carries %s: too close to store %v for a move to improve the balance",
 			ps.Stores[to].ID, ps.carried(to), ps.Stores[from].ID)
 		return
 	}
@@ -220,8 +218,8 @@ func explainBalanceOf(ps *pass, at int) {
 			return
 		}
 	}
-	ps.say("no store that may take one of its replicas carries enough less")
+	ps.say("no eligible store has a load low enough to take one of its replicas")
 	empty := &placement.Question{Shard: &cluster.ShardInfo{}}
-	ps.say("what it may take itself:")
+	ps.say("as a target of moves:")
 	ps.show(func() []placement.Verdict { return []placement.Verdict{ps.HostVerdict(empty, at)} })
 }

@@ -73,7 +73,7 @@ func BenchmarkPass(b *testing.B) {
 }
 
 // BenchmarkFindings says what is the matter with 10,000 shards when a zone of
-// three is lost and no replica may stand elsewhere. The keeper does so each second.
+// three is lost and no replica may stand elsewhere. The coordinator does so each second.
 func BenchmarkFindings(b *testing.B) {
 	m := big(spread)
 	for i, s := range m.stores {

@@ -1,10 +1,9 @@
-// Package schedule decides what should change: repair, drain, the balance of
-// leaders, of replicas and of traffic. A Pass looks at all shards once and
-// returns operators; it touches nothing. What it decides it enters into the
-// scene's ledger, so that later decisions of the same pass count it in.
+// Package schedule plans repairs, drains, and the balancing of leaders, replicas and traffic.
+// A Pass visits all shards once and returns operations without running them. It adds each to
+// the ledger, so later decisions account for it. To add a scheduler, give it a file and list
+// it in All (pass.go).
 //
-// Each scheduler says why it does what it does. The same code answers when a
-// person asks why nothing moves: then every turn it takes is noted.
+// The same code answers `miructl scheduler why`, recording each decision (note.go).
 //
 // It is pure: no goroutine, clock, lock or I/O. It must not import pd/meta.
 package schedule

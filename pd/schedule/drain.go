@@ -38,7 +38,7 @@ func (ps *pass) drained(sh *cluster.ShardInfo) ident.StoreID {
 	return 0
 }
 
-// evacuate has another store take the place of the one that is drained.
+// evacuate replaces the replica on a draining store.
 func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 	sh := &ps.Shards[i]
 	layout := operator.Of(sh)
@@ -46,7 +46,7 @@ func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 		ps.add(i, ps.leaderAway(sh, layout.Without(leaver), leaver), true, "store %v is being drained", leaver)
 		return
 	}
-	q := &placement.Question{Shard: sh, Kept: keptBeside(sh, leaver, nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, leaver, nil), Urgent: true}
 	on, ok := ps.newcomer(q)
 	if !ok {
 		ps.say("no store can take the place of store %v, which is being drained", leaver)
@@ -76,12 +76,12 @@ func explainDrainOf(ps *pass, at int) {
 		if !ps.busy[i] {
 			ps.say("shard %v waits:", ps.Shards[i].ID)
 			ps.evacuate(int(i), store.ID)
-			return // one tells what the others would
+			return // one example is enough
 		}
 	}
 }
 
-// leaving counts the operators that take a replica off a store.
+// leaving counts the operations that take a replica off a store.
 func (ps *pass) leaving(store ident.StoreID) (n int) {
 	for _, op := range ps.controller.Running() {
 		if op.From.Has(store) && !op.To.Has(store) {

@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// Findings says what keeps the cluster from being as it shall be and will not
-// pass by itself, and what a person can do about it.
+// Findings returns the placement issues that require action.
 func Findings(in Input) []cluster.Finding {
 	if !in.Picture.Settled {
 		return nil
@@ -24,12 +23,12 @@ func Findings(in Input) []cluster.Finding {
 func (ps *pass) findUnplaceable() []cluster.Finding {
 	short, first, least := 0, ident.ShardID(0), ""
 	for i := range ps.Shards {
-		if ps.probes < 0 { // the keeper has more to do than to count
+		if ps.probes < 0 { // bound the coordinator's time
 			least = "at least "
 			break
 		}
 		sh := &ps.Shards[i]
-		if sh.Barred != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] || !ps.short(i) {
+		if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] || !ps.short(i) {
 			continue
 		}
 		if short++; first == 0 {
@@ -46,8 +45,8 @@ func (ps *pass) findUnplaceable() []cluster.Finding {
 	}}
 }
 
-// short reports whether a shard lacks a voter that nobody can replace. What the
-// limits hold back for the moment is none of it.
+// short reports whether a shard lacks a voter that no store can take. Temporary limits do not
+// count.
 func (ps *pass) short(i int) bool {
 	sh := &ps.Shards[i]
 	lost := ps.worstLost(sh)
@@ -66,7 +65,7 @@ func (ps *pass) short(i int) bool {
 	return true
 }
 
-// findFull finds stores whose disks are beyond the stop.
+// findFull reports stores whose disk use exceeds placement.disk-stop.
 func (ps *pass) findFull() []cluster.Finding {
 	var found []cluster.Finding
 	for at := range ps.Stores {
@@ -77,20 +76,20 @@ func (ps *pass) findFull() []cluster.Finding {
 		if used := 1 - float64(s.AvailableBytes)/float64(s.CapacityBytes); used > ps.Rules.DiskStop {
 			found = append(found, cluster.Finding{
 				What: fmt.Sprintf("the disk of store %v is %.0f %% full and takes no replica beyond %.0f %%", s.ID, 100*used, 100*ps.Rules.DiskStop),
-				Todo: "give it room, or add a store",
+				Todo: "free disk space, or add a store",
 			})
 		}
 	}
 	return found
 }
 
-// findUnreached finds stores to which nothing gets, though they report.
+// findUnreached reports connected stores to which transfers time out.
 func (ps *pass) findUnreached() []cluster.Finding {
 	var found []cluster.Finding
 	for at := range ps.Stores {
 		if n := ps.Accounts[at].Misses; n > 1 {
 			found = append(found, cluster.Finding{
-				What: fmt.Sprintf("store %v reports, and what was to go there did not arrive, %d times in a row", ps.Stores[at].ID, n),
+				What: fmt.Sprintf("store %v sends heartbeats, but transfers to it timed out %d times in a row", ps.Stores[at].ID, n),
 				Todo: "can the other stores reach it at its address (`miructl store ls`)? `miructl op history` shows what failed",
 			})
 		}

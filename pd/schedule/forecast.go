@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// maxForecast bounds how many operators a forecast lists.
+// maxForecast bounds how many operations a forecast lists.
 const maxForecast = 10_000
 
-// Forecast is what the schedulers would do if each operator were done at once,
-// beginning with those under way: the operators, what stores carry afterwards,
-// and whether it was cut off. It needs no controller.
+// Forecast simulates the schedulers as if each operation, running ones first, finished at
+// once. It returns the operations, the resulting loads, and whether it was cut off. It needs
+// no controller.
 func Forecast(in Input, running []*operator.Operator) (ops []*operator.Operator, after []placement.Account, cut bool) {
 	picture := *in.Picture
 	picture.Stores, picture.Shards = slices.Clone(picture.Stores), slices.Clone(picture.Shards)
@@ -42,7 +42,7 @@ func Forecast(in Input, running []*operator.Operator) (ops []*operator.Operator,
 // Accounts is what stores carry, in the order of the picture.
 func Accounts(in Input) []placement.Account { return placement.NewScene(in.Picture, in.Rules).Accounts }
 
-// carryOut changes the picture to what it will be.
+// carryOut applies an operation to the picture.
 func carryOut(p *cluster.Picture, op *operator.Operator) {
 	sh := p.Shard(op.Shard)
 	var peers []cluster.PeerInfo
@@ -56,8 +56,8 @@ func carryOut(p *cluster.Picture, op *operator.Operator) {
 		peers, hosts = append(peers, peer), append(hosts, id)
 	}
 	sh.Peers, sh.Hosts, sh.Waiting = peers, hosts, nil
-	if heir := op.Heir(sh); heir != 0 {
-		sh.Leader = sh.Peer(heir).ID
+	if transferee := op.Transferee(sh); transferee != 0 {
+		sh.Leader = sh.Peer(transferee).ID
 	} else if sh.Peer(sh.Leader.Store()) == nil {
 		sh.Leader = peers[0].ID
 	}

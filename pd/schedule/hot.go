@@ -9,10 +9,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planHot looks at the store with the most traffic, if that is far more than
-// the mean: it hands a leadership to a follower elsewhere, or if no follower
-// stands well, moves a replica to where one would and has it lead. One store and
-// one shard in a pass: rates need time to follow.
+// planHot relieves the busiest store if it is far above the mean. It transfers a leader or, if
+// no follower is suitable, moves the replica with its leadership. It moves one shard per pass,
+// because the rates lag.
 func planHot(ps *pass) {
 	from, limit := ps.hottest()
 	if from < 0 || ps.Accounts[from].Transfers > 0 {
@@ -59,7 +58,7 @@ func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo) bool {
 }
 
 // cools reports whether the receiver of a shard would have less traffic than the
-// giver had, by a margin that noise does not reach.
+// source had, by a margin that noise does not reach.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
 	return ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }
@@ -101,7 +100,7 @@ func (ps *pass) coolByReplica(from int, limit float64) {
 		}
 	}
 	if best < 0 {
-		ps.say("%s, but no shard of it would leave another store with less", ps.heatOf(from))
+		ps.say("%s, but moving any of its shards would only move the hot spot", ps.heatOf(from))
 		return
 	}
 	sh, on := &ps.Shards[best], ps.Stores[target].ID
@@ -110,7 +109,7 @@ func (ps *pass) coolByReplica(from int, limit float64) {
 
 func (ps *pass) coolest(sh *cluster.ShardInfo, from int, limit float64) int {
 	var buffer [8]ident.StoreID
-	q := &placement.Question{Shard: sh, Kept: keptBeside(sh, ps.Stores[from].ID, buffer[:0])}
+	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
 	best := -1
 	for at := range ps.Stores {
 		if best >= 0 && ps.Accounts[at].Heat >= ps.Accounts[best].Heat {

@@ -10,10 +10,8 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planLeaders first frees stores that are unfit to lead, then moves leaderships
-// from those that lead most to those that lead least. It stops where a move
-// would make the receiver lead more than the giver: so no move can be undone
-// for the reason for which it was made.
+// planLeaders moves leaders off unfit stores, then from stores with the most to those with the
+// fewest. The target never ends above the source, so moves do not oscillate.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
 	spent := make([]bool, len(ps.Stores))
@@ -26,8 +24,8 @@ func planLeaders(ps *pass) {
 	}
 }
 
-// leadsMost is the store that leads most of those that are not spent, -1 if
-// nobody leads enough less to receive anything.
+// leadsMost returns the store with the most leaders that is not spent, -1 if no store has few
+// enough to receive one.
 func (ps *pass) leadsMost(spent []bool) int {
 	most, least := -1, -1.0
 	for at := range ps.Stores {
@@ -86,27 +84,26 @@ func (ps *pass) whyUnfit(store *cluster.StoreInfo, sh *cluster.ShardInfo) string
 
 func (ps *pass) free(i int, why string) {
 	sh := &ps.Shards[i]
-	if sh.Barred != "" || sh.Joint || ps.busy[i] {
+	if sh.Blocked != "" || sh.Joint || ps.busy[i] {
 		return
 	}
 	q := &placement.Question{Shard: sh, Urgent: true}
 	from := sh.Leader.Store()
-	heir, ok := ps.Leader(q, keptBeside(sh, from, nil))
+	transferee, ok := ps.Leader(q, otherVoters(sh, from, nil))
 	if !ok {
 		return
 	}
-	ps.add(i, operator.Of(sh).LedBy(heir), true, "store %v %s", from, why)
+	ps.add(i, operator.Of(sh).LedBy(transferee), true, "store %v %s", from, why)
 }
 
-// handover is the leadership of a shard that goes from a store to another.
+// handover is one leader transfer.
 type handover struct {
 	shard    int
 	from, to int
 }
 
-// evenOut takes one leadership from a store, directly or along a chain of stores
-// that each give one and get one. A chain reaches where the giver has no
-// replicas in common with who leads least.
+// evenOut moves one leader off a store, directly or along a chain of transfers. A chain
+// reaches a target that shares no shard with the source.
 func (ps *pass) evenOut(source int) bool {
 	chain := ps.chain(source)
 	for _, h := range chain {
@@ -134,7 +131,7 @@ func (ps *pass) chain(source int) []handover {
 			if !ps.movable(int(i)) {
 				continue
 			}
-			for _, to := range ps.heirs(int(i)) {
+			for _, to := range ps.transferees(int(i)) {
 				if _, seen := came[to]; seen {
 					continue
 				}
@@ -149,18 +146,18 @@ func (ps *pass) chain(source int) []handover {
 	return nil
 }
 
-// heirs are the stores that could lead a shard instead, without becoming hot.
-func (ps *pass) heirs(i int) []int {
+// transferees are the stores that could lead a shard instead, without becoming hot.
+func (ps *pass) transferees(i int) []int {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh}
-	var heirs []int
+	var transferees []int
 	for j := range sh.Peers {
 		at := ps.Place(sh.Peers[j].Store())
 		if at >= 0 && ps.AdmitsLeader(q, at) && !ps.wouldBeHot(at, sh) {
-			heirs = append(heirs, at)
+			transferees = append(transferees, at)
 		}
 	}
-	return heirs
+	return transferees
 }
 
 func unwind(came map[int]handover, source, to int) []handover {
@@ -179,10 +176,10 @@ func explainLeaders(ps *pass, sh *cluster.ShardInfo) {
 	i, from := ps.index(sh), ps.Place(sh.Leader.Store())
 	ps.say("store %v leads it and %s in all", sh.Leader.Store(), plural.Of(ps.Accounts[from].Leaders, "shard"))
 	ps.show(func() []placement.Verdict { return ps.LeaderVerdicts(&placement.Question{Shard: sh}) })
-	for _, at := range ps.heirs(i) {
-		verdict := "too few less"
+	for _, at := range ps.transferees(i) {
+		verdict := "which would not improve the balance"
 		if ps.LeaderShare(at, 1) <= ps.LeaderShare(from, -1) {
-			verdict = "which evens out"
+			verdict = "which improves the balance"
 		}
 		ps.say("store %v could lead instead; it leads %d, %s", ps.Stores[at].ID, ps.Accounts[at].Leaders, verdict)
 	}
@@ -202,5 +199,5 @@ func explainLeadersOf(ps *pass, at int) {
 		ps.say("it can give one to store %v", via)
 		return
 	}
-	ps.say("no store that could lead one of them instead leads enough less")
+	ps.say("no leader transfer would improve the balance")
 }

@@ -245,7 +245,7 @@ func (m *model) obey(act *operator.Act) {
 	switch o := act.Order; {
 	case o.GetTransfer() != nil:
 		to := ident.PeerID(o.GetTransfer().To)
-		if heir := m.store(to.Store()); sh.Leader.Store() == act.To && heir.up && !heir.deaf && sh.joining == nil {
+		if transferee := m.store(to.Store()); sh.Leader.Store() == act.To && transferee.up && !transferee.deaf && sh.joining == nil {
 			sh.Leader = to
 			m.transferred++
 		}

@@ -16,7 +16,7 @@ type Note struct {
 // Remark is what one scheduler has to say.
 type Remark struct {
 	Scheduler, Text string
-	// Candidates are the stores that came into question, and what refused them.
+	// Candidates are the stores considered, with their verdicts.
 	Candidates []placement.Verdict
 }
 
@@ -63,7 +63,7 @@ func why(in Input, explain func(*pass, *Scheduler)) Note {
 	return *ps.note
 }
 
-// say notes a turn and returns false, for most turns are refusals.
+// say records a decision and returns false, because most are refusals.
 func (ps *pass) say(format string, args ...any) bool {
 	if ps.note != nil {
 		ps.note.Remarks = append(ps.note.Remarks, Remark{Scheduler: ps.by, Text: fmt.Sprintf(format, args...)})

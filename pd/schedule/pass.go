@@ -13,7 +13,7 @@ import (
 // Scheduler is one purpose for which shards change.
 type Scheduler struct {
 	Name, About string
-	// plan adds operators to the pass.
+	// plan adds operations to the pass.
 	plan func(*pass)
 	// explain notes what the scheduler has to say about one shard, or about one
 	// store. Either may be nil.
@@ -24,12 +24,12 @@ type Scheduler struct {
 // All lists the schedulers in the order of their importance.
 func All() []Scheduler {
 	return []Scheduler{
-		{"admin", "changes shards as a person asked", planWishes, explainWishes, nil},
-		{"repair", "gives every shard as many live, well isolated voters as it shall have", planRepair, explainRepair, nil},
+		{"admin", "carries out the shard changes that an administrator requested", planRequests, explainRequests, nil},
+		{"repair", "keeps every shard at its target number of live, isolated voters", planRepair, explainRepair, nil},
 		{"drain", "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
-		{"leaders", "evens out how many shards each store leads, and frees slow stores of leading", planLeaders, explainLeaders, explainLeadersOf},
-		{"balance", "evens out what each store carries, by number and size", planBalance, explainBalance, explainBalanceOf},
-		{"hot", "evens out traffic where one store has far too much of it", planHot, explainHot, explainHotOf},
+		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
+		{"balance", "balances replicas across stores, by number and size", planBalance, explainBalance, explainBalanceOf},
+		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
 	}
 }
 
@@ -45,8 +45,8 @@ type Input struct {
 	Controller *operator.Controller
 	// Paused schedulers plan nothing.
 	Paused func(name string) bool
-	// Wishes are the changes that a person asked for.
-	Wishes []Wish
+	// Requests are the pending changes that administrators requested.
+	Requests []AdminRequest
 }
 
 // Pass looks at all shards once and returns what should be done, the most
@@ -70,14 +70,14 @@ type pass struct {
 	*placement.Scene
 	by         string // the scheduler at work
 	controller *operator.Controller
-	wishes     []Wish
-	// busy shards, by index, have an operator or were given one in this pass.
+	wishes     []AdminRequest
+	// busy shards, by index, have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operator.Operator
-	// note takes down every turn if somebody asks, nil in the usual pass.
+	// note records decisions for an explanation; nil in a normal pass.
 	note *Note
-	// probes is how many more looks the scheduler at work may take: what cannot
-	// be improved must not cost every pass the whole search for it.
+	// probes is the current scheduler's remaining search budget. It bounds the cost of passes that
+	// find no improvement.
 	probes int
 
 	// hosted and led are the shards of each store, by index, made when first
@@ -95,7 +95,7 @@ func open(in Input) *pass {
 	ps := &pass{
 		Scene:      placement.NewScene(in.Picture, in.Rules),
 		controller: in.Controller,
-		wishes:     in.Wishes,
+		wishes:     in.Requests,
 		busy:       make([]bool, len(in.Picture.Shards)),
 		probes:     maxProbes,
 	}
@@ -110,19 +110,19 @@ func open(in Input) *pass {
 func (ps *pass) idle(i int) bool {
 	sh := &ps.Shards[i]
 	switch {
-	case sh.Barred != "":
-		return ps.say("shard %v: %s", sh.ID, sh.Barred)
+	case sh.Blocked != "":
+		return ps.say("shard %v: %s", sh.ID, sh.Blocked)
 	case sh.Leader == 0:
-		return ps.say("shard %v has no leader: nothing can be ordered", sh.ID)
+		return ps.say("shard %v has no leader: it cannot be changed", sh.ID)
 	case sh.Joint:
-		return ps.say("shard %v is between two configurations", sh.ID)
+		return ps.say("shard %v is in a joint configuration", sh.ID)
 	case ps.busy[i]:
-		return ps.say("shard %v has an operator already", sh.ID)
+		return ps.say("shard %v already has an operation", sh.ID)
 	}
 	return true
 }
 
-// add plans an operator if it can be planned and fits the limits.
+// add plans an operation if it can be planned and fits the limits.
 func (ps *pass) add(i int, to operator.Layout, urgent bool, why string, args ...any) bool {
 	sh := &ps.Shards[i]
 	op, err := operator.New(ps.Picture, sh, to, ps.by, "")
@@ -144,7 +144,7 @@ func (ps *pass) add(i int, to operator.Layout, urgent bool, why string, args ...
 	return true
 }
 
-// full reports whether no operator fits any more.
+// full reports whether no operation fits any more.
 func (ps *pass) full(urgent bool) bool {
 	limit := ps.Rules.Operators
 	if !urgent {
@@ -153,8 +153,7 @@ func (ps *pass) full(urgent bool) bool {
 	return ps.Operators >= limit
 }
 
-// probe counts a look that may be fruitless, and reports whether it may be
-// taken.
+// probe spends one unit of the budget and reports whether there was one.
 func (ps *pass) probe() bool {
 	ps.probes--
 	return ps.probes >= 0
@@ -187,7 +186,7 @@ func (ps *pass) shardsOf() (hosted, led [][]int32) {
 // sake of balance alone.
 func (ps *pass) movable(i int) bool {
 	sh := &ps.Shards[i]
-	if sh.Barred != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {
+	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {
 		return false
 	}
 	for j := range sh.Peers {
@@ -198,8 +197,8 @@ func (ps *pass) movable(i int) bool {
 	return true
 }
 
-// keptBeside lists the voters of a shard but for one store.
-func keptBeside(sh *cluster.ShardInfo, leaver ident.StoreID, buffer []ident.StoreID) []ident.StoreID {
+// otherVoters lists the voters of a shard but for one store.
+func otherVoters(sh *cluster.ShardInfo, leaver ident.StoreID, buffer []ident.StoreID) []ident.StoreID {
 	kept := buffer[:0]
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; p.Votes() && p.Store() != leaver {

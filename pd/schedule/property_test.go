@@ -79,7 +79,7 @@ func (m *model) disturb(t *rapid.T) {
 				_, _ = m.controller.Cancel(op.Number, "on a whim", m.now)
 			}
 		}
-	case 8: // a person wants more, or fewer, replicas
+	case 8: // an administrator wants more, or fewer, replicas
 		m.rules.Replicas = rapid.SampledFrom([]int{1, 2, 3, 5}).Draw(t, "replicas")
 	case 9: // another placement driver leads: what was under way is forgotten
 		m.controller = operator.NewController()

@@ -9,7 +9,7 @@ import (
 
 // A new store reports, and no other store can reach it: it stays empty, so it
 // always looks like the best place.
-func TestAStoreThatNobodyReachesDoesNotKeepOthersFromTakingALostOnesPlace(t *testing.T) {
+func TestAnUnreachableStoreDoesNotBlockRepair(t *testing.T) {
 	m := newModel(4, 16)
 	settle(t, m)
 	m.join(nil).deaf = true
@@ -25,7 +25,7 @@ func TestAStoreThatNobodyReachesDoesNotKeepOthersFromTakingALostOnesPlace(t *tes
 	if failed := m.timedOut(); failed > 20 {
 		t.Errorf("%d operators timed out within half an hour", failed)
 	}
-	if found := Findings(m.input(m.paint())); len(found) != 1 || !strings.Contains(found[0].What, "store 5 reports") {
+	if found := Findings(m.input(m.paint())); len(found) != 1 || !strings.Contains(found[0].What, "store 5 sends heartbeats") {
 		t.Errorf("found %v", found)
 	}
 }

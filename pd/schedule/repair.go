@@ -13,13 +13,13 @@ import (
 // planRepair.
 const maxSpare = 8
 
-// planRepair mends shards, those first that can lose the fewest voters more.
+// planRepair repairs shards, those closest to losing their majority first.
 func planRepair(ps *pass) {
 	var bySpare [maxSpare][]int32
 	isolation := ps.Labelled()
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
-		if ps.sound(sh) && (!isolation || !ps.crowded(sh)) {
+		if ps.healthy(sh) && (!isolation || !ps.crowded(sh)) {
 			continue
 		}
 		all, live := sh.Voters()
@@ -28,26 +28,25 @@ func planRepair(ps *pass) {
 	}
 	for _, shards := range bySpare {
 		for n := range shards {
-			// Begin elsewhere in every pass: what cannot be mended must not stand
-			// in the way of what can.
+			// Rotate the start, so that unrepairable shards do not starve the others.
 			i := int(shards[(n+int(ps.At.Unix()))%len(shards)])
 			if ps.full(true) || !ps.probe() {
 				return
 			}
 			if ps.idle(i) {
-				ps.mend(i)
+				ps.repair(i)
 			}
 		}
 	}
 }
 
 func explainRepair(ps *pass, sh *cluster.ShardInfo) {
-	if ps.sound(sh) && !ps.crowded(sh) {
-		ps.say("nothing to mend: %d of %d voters, all live and as far apart as their labels allow", len(sh.Peers), ps.Wanted())
+	if ps.healthy(sh) && !ps.crowded(sh) {
+		ps.say("nothing to repair: %d of %d voters, all live and as far apart as their labels allow", len(sh.Peers), ps.Wanted())
 		return
 	}
 	if i := ps.index(sh); ps.idle(i) {
-		ps.mend(i)
+		ps.repair(i)
 	}
 }
 
@@ -60,9 +59,9 @@ func (ps *pass) index(sh *cluster.ShardInfo) int {
 	return -1
 }
 
-// sound reports whether a shard has as many voters as it shall, none lost, and
-// no learner. How far apart they stand is another matter.
-func (ps *pass) sound(sh *cluster.ShardInfo) bool {
+// healthy reports whether a shard has its target number of voters, none lost, and no learner.
+// It ignores isolation.
+func (ps *pass) healthy(sh *cluster.ShardInfo) bool {
 	if len(sh.Peers) < ps.Wanted() || len(sh.Peers) > ps.Rules.Replicas {
 		return false
 	}
@@ -74,8 +73,7 @@ func (ps *pass) sound(sh *cluster.ShardInfo) bool {
 	return true
 }
 
-// lost reports whether a peer is not waited for any more: its store is gone, or
-// is there and has not had the name for long.
+// lost reports whether a peer's store is gone, or has been connected without it for too long.
 func (ps *pass) lost(p *cluster.PeerInfo) bool {
 	if p.Live {
 		return false
@@ -84,8 +82,8 @@ func (ps *pass) lost(p *cluster.PeerInfo) bool {
 	return store == nil || store.Gone() || store.Connected() && p.Away > ps.Rules.DeadAfter
 }
 
-// mend plans the most needed repair of a shard, one defect at a time.
-func (ps *pass) mend(i int) {
+// repair plans the most needed repair of a shard, one defect at a time.
+func (ps *pass) repair(i int) {
 	sh := &ps.Shards[i]
 	layout := operator.Of(sh)
 	switch bad := ps.worstLost(sh); {
@@ -102,7 +100,7 @@ func (ps *pass) mend(i int) {
 		ps.add(i, ps.leaderAway(sh, layout.Without(extra), extra), true,
 			"%d voters are more than %d", len(layout.Voters), ps.Rules.Replicas)
 	case len(layout.Learners) > 0:
-		ps.settleLearner(i, layout)
+		ps.resolveLearner(i, layout)
 	default:
 		ps.spread(i, layout)
 	}
@@ -121,10 +119,10 @@ func (ps *pass) worstLost(sh *cluster.ShardInfo) (worst *cluster.PeerInfo) {
 // replaceLost has another store take the lost one's place.
 func (ps *pass) replaceLost(i int, layout operator.Layout, lost *cluster.PeerInfo) {
 	sh := &ps.Shards[i]
-	q := &placement.Question{Shard: sh, Kept: keptBeside(sh, lost.Store(), nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, lost.Store(), nil), Urgent: true}
 	on, ok := ps.newcomer(q)
 	if waits := ps.waitsFor(sh, q); !ok && waits != 0 {
-		ps.add(i, layout.Without(lost.Store()), true, "the replica on store %v is lost, and until it is out, store %v cannot leave to come back", lost.Store(), waits)
+		ps.add(i, layout.Without(lost.Store()), true, "the replica on store %v is lost, and must be removed before store %v can rejoin", lost.Store(), waits)
 		return
 	}
 	if !ok {
@@ -134,10 +132,9 @@ func (ps *pass) replaceLost(i int, layout operator.Layout, lost *cluster.PeerInf
 	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
-// waitsFor is a store that left the group and could take a replica, but may not
-// give its former one up before every voter knows that it left (RECOVERY R23).
-// A lost voter never will, so it has to go first: it counts for nobody, and the
-// others are a majority without it as they are with it. Zero if there is none.
+// waitsFor returns a store that left the group and could take a replica, or zero. It must keep
+// its old replica until every voter knows that it left (R23). A lost voter never will, so it
+// is removed first, which does not weaken the majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -153,8 +150,8 @@ func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.Sto
 	return 0
 }
 
-// newcomer is who becomes a voter: a learner that is there already, be it left
-// by an operator that timed out, else the best host.
+// newcomer picks the next voter: an existing learner, possibly left by a timed-out operation,
+// else the best host.
 func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	if learner := ps.learner(q); learner != 0 {
 		return learner, true
@@ -162,8 +159,7 @@ func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(q)
 }
 
-// host is the best host, the search for which costs the more probes the more
-// stores there are.
+// host finds the best host, spending probes in proportion to the number of stores.
 func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	ps.probes -= len(ps.Stores) / hostProbes
 	on, ok := ps.Host(q)
@@ -194,8 +190,8 @@ func (ps *pass) mayStay(at int, q *placement.Question) bool {
 	return store.Connected() && !store.Draining && store.Weight > 0 && !ps.Accounts[at].Shunned && !ps.Clashes(at, q.Kept)
 }
 
-// grow adds what is missing. It goes to an even number only if that is what is
-// wanted: two voters withstand no more than one.
+// grow adds missing voters. It stops at an even number only if that is the target: two voters
+// tolerate no more failures than one.
 func (ps *pass) grow(i int, layout operator.Layout) {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Kept: slices.Clone(layout.Voters), Urgent: true}
@@ -229,8 +225,8 @@ func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(beside)
 }
 
-// extra is the voter that is missed least: a dead one, else the one that stands
-// nearest to the others, else the one whose store carries most.
+// extra picks the voter to remove: a dead one, else the least isolated, else the one on the
+// most loaded store.
 func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	var worst *cluster.PeerInfo
 	var worstCrowd, worstLoad float64
@@ -240,7 +236,7 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 		if !p.Votes() || at < 0 {
 			continue
 		}
-		crowd, load := ps.Crowd(at, keptBeside(sh, p.Store(), nil)), ps.Load(ps.Picture, at)
+		crowd, load := ps.Crowd(at, otherVoters(sh, p.Store(), nil)), ps.Load(ps.Picture, at)
 		if worst == nil || worst.Live && !p.Live ||
 			worst.Live == p.Live && (crowd > worstCrowd || crowd == worstCrowd && load > worstLoad) {
 			worst, worstCrowd, worstLoad = p, crowd, load
@@ -255,21 +251,20 @@ func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operator.Layout, leaver ide
 		return to.LedBy(0)
 	}
 	q := &placement.Question{Shard: sh, Urgent: true}
-	heir, _ := ps.Leader(q, keptBeside(sh, leaver, nil))
-	return to.LedBy(heir)
+	transferee, _ := ps.Leader(q, otherVoters(sh, leaver, nil))
+	return to.LedBy(transferee)
 }
 
-// settleLearner finishes or undoes what an operator left behind. A learner that
-// has caught up cost its bytes already: it stays if the shard is better off
-// with it than with one of its voters.
-func (ps *pass) settleLearner(i int, layout operator.Layout) {
+// resolveLearner promotes or removes a leftover learner. One that has caught up needs no more
+// copying, so it replaces a voter if that improves the placement.
+func (ps *pass) resolveLearner(i int, layout operator.Layout) {
 	sh := &ps.Shards[i]
 	learner := layout.Learners[0]
 	at, p := ps.Place(learner), sh.Peer(learner)
 	if at >= 0 && p.Live && p.CaughtUp {
 		for _, v := range layout.Voters {
 			from := ps.Place(v)
-			q := &placement.Question{Shard: sh, Kept: keptBeside(sh, v, nil), Urgent: true}
+			q := &placement.Question{Shard: sh, Kept: otherVoters(sh, v, nil), Urgent: true}
 			if from < 0 || !ps.mayStay(at, q) || ps.Crowd(at, q.Kept) > ps.Crowd(from, q.Kept) {
 				continue
 			}
@@ -283,13 +278,13 @@ func (ps *pass) settleLearner(i int, layout operator.Layout) {
 	ps.add(i, layout.Without(learner), true, "a learner on store %v was left behind", learner)
 }
 
-// questionFor asks who replaces a lost peer, or comes in addition if none is.
+// questionFor asks for a store to replace a lost peer, or for an additional one.
 func questionFor(sh *cluster.ShardInfo, lost *cluster.PeerInfo) *placement.Question {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	if lost != nil {
-		q.Kept = keptBeside(sh, lost.Store(), nil)
+		q.Kept = otherVoters(sh, lost.Store(), nil)
 	} else {
-		q.Kept = keptBeside(sh, 0, nil)
+		q.Kept = otherVoters(sh, 0, nil)
 	}
 	return q
 }

@@ -305,7 +305,7 @@ func TestWeightIsAShare(t *testing.T) {
 
 // A store of little weight has its share with no replica at all, and carries less
 // than any other. That must not keep others from theirs.
-func TestAStoreOfLittleWeightStandsInNobodysWay(t *testing.T) {
+func TestALowWeightStoreDoesNotBlockBalancing(t *testing.T) {
 	m := newModel(3, 16)
 	m.join(nil).Weight = 0.02
 	m.join(nil)
@@ -313,7 +313,7 @@ func TestAStoreOfLittleWeightStandsInNobodysWay(t *testing.T) {
 	if r := m.replicas(); r[4] < 8 {
 		t.Errorf("an empty store beside one of weight 0.02 got nothing: replicas %v", r)
 	}
-	// With one replica it carries more than any other, and can give to nobody.
+	// With one replica it carries more than any other, and can give to no other store.
 	m = newModel(3, 0)
 	m.join(nil).Weight = 0.02
 	m.addShard(1<<20, 1, 2, 4)
@@ -337,7 +337,7 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 	}
 }
 
-func TestHotShardsPart(t *testing.T) {
+func TestHotShardsAreSpread(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
 	for _, sh := range m.shards {
@@ -362,7 +362,7 @@ func TestHotShardsPart(t *testing.T) {
 	t.Logf("heat %v, leaders %v, planned %v", heat, m.leaders(), m.planned)
 }
 
-func TestAPausedSchedulerRests(t *testing.T) {
+func TestAPausedSchedulerPlansNothing(t *testing.T) {
 	m := newModel(3, 16)
 	m.paused = []string{"balance", "leaders"}
 	m.join(nil)

@@ -7,14 +7,13 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// crowded reports whether two replicas of a shard stand nearer than in
-// different places of the widest label.
+// crowded reports whether two replicas of a shard share the widest failure domain.
 func (ps *pass) crowded(sh *cluster.ShardInfo) bool {
 	_, crowd := ps.mostCrowded(sh)
 	return crowd > 0
 }
 
-// mostCrowded is the voter that stands nearest to the others.
+// mostCrowded returns the least isolated voter.
 func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
 	if !ps.Labelled() {
 		return 0, 0
@@ -26,8 +25,8 @@ func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most floa
 		if !p.Votes() || at < 0 {
 			continue
 		}
-		crowd := ps.Crowd(at, keptBeside(sh, p.Store(), buffer[:0]))
-		// Of several that stand equally near, rather one that does not lead.
+		crowd := ps.Crowd(at, otherVoters(sh, p.Store(), buffer[:0]))
+		// Ties prefer a follower.
 		if crowd > most || crowd == most && crowd > 0 && who == sh.Leader.Store() {
 			who, most = p.Store(), crowd
 		}
@@ -35,21 +34,20 @@ func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most floa
 	return who, most
 }
 
-// spread moves a replica to where it stands farther from the others. Strictly
-// farther: a move for nothing could be undone for nothing.
+// spread moves a replica to a strictly better isolated store, so moves do not oscillate.
 func (ps *pass) spread(i int, layout operator.Layout) {
 	sh := &ps.Shards[i]
 	who, crowd := ps.mostCrowded(sh)
 	if crowd == 0 {
 		return
 	}
-	q := &placement.Question{Shard: sh, Kept: keptBeside(sh, who, nil)}
-	ps.say("the replica on store %v shares a place with another", who)
+	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, who, nil)}
+	ps.say("the replica on store %v shares a failure domain with another", who)
 	on, ok := ps.host(q)
 	if !ok || ps.Crowd(ps.Place(on), q.Kept) >= crowd {
-		ps.say("no store stands farther away")
+		ps.say("no store offers better isolation")
 		return
 	}
 	ps.add(i, ps.leaderAway(sh, layout.Without(who).With(on), who), false,
-		"the replica on store %v stands too near to another", who)
+		"the replica on store %v is poorly isolated from another", who)
 }

@@ -34,17 +34,16 @@ type Config struct {
 	// ClientAddr and PeerAddr are host:port to listen on. The placement driver
 	// itself needs no client port; etcdctl does.
 	ClientAddr, PeerAddr string
-	// AdvertiseHost is what others are told to call where those stand for every
-	// address of the machine.
+	// AdvertiseHost replaces a wildcard host in the advertised addresses.
 	AdvertiseHost string
 	// InitialCluster lists all members as name=host:port,... It counts at the
 	// first start only. Empty means that the member is alone.
 	InitialCluster string
-	// Join are client addresses of members that run. A member that is new takes
-	// the place of the one of its name, which must be dead, or a new one.
+	// Join are client addresses of running members. A new member joins them, replacing a dead
+	// member of its name.
 	Join []string
-	// Alone has the member go on as the only one, with what it has: the others
-	// are lost for good. It counts once, until a start without it.
+	// Alone removes all other members, which must be permanently lost. It applies once, until a
+	// start without it.
 	Alone bool
 	TLS   tlsconfig.Files
 	Log   *slog.Logger
@@ -53,7 +52,7 @@ type Config struct {
 // members splits InitialCluster, or makes up the cluster of one.
 func (c Config) members() ([]member, error) {
 	if c.InitialCluster == "" {
-		return []member{{c.Name, c.told(c.PeerAddr)}}, nil
+		return []member{{c.Name, c.advertised(c.PeerAddr)}}, nil
 	}
 	var all []member
 	for part := range strings.SplitSeq(c.InitialCluster, ",") {
@@ -68,7 +67,7 @@ func (c Config) members() ([]member, error) {
 	}
 	if !slices.ContainsFunc(all, func(m member) bool { return m.name == c.Name }) {
 		return nil, fmt.Errorf("--initial-cluster %s does not list this one: add %s=%s or correct --name",
-			c.InitialCluster, c.Name, c.told(c.PeerAddr))
+			c.InitialCluster, c.Name, c.advertised(c.PeerAddr))
 	}
 	return all, nil
 }
@@ -84,9 +83,8 @@ type Server struct {
 	close  sync.Once
 }
 
-// Start starts the member; ctx bounds only what a new one has to ask of others.
-// It returns before the member can serve: that takes
-// a quorum, see Ready.
+// Start starts the member; ctx bounds only the join. It returns before the member has a
+// quorum, see Ready.
 func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	log := newLogCore(c.Log.With("part", "etcd"))
@@ -99,7 +97,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 			return nil, err
 		}
 	}
-	place, err := takePlace(c.Dir)
+	place, err := lockDir(c.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -112,12 +110,12 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err := syncFileNames(c.Dir); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
-	go s.settle(c)
+	go s.finishStart(c)
 	return s, nil
 }
 
-// settle does what has to wait until the member serves.
-func (s *Server) settle(c Config) {
+// finishStart does what has to wait until the member serves.
+func (s *Server) finishStart(c Config) {
 	select {
 	case <-s.Ready():
 	case <-s.etcd.Server.StopNotify():
@@ -127,8 +125,8 @@ func (s *Server) settle(c Config) {
 	if s.etcd.Config().ForceNewCluster {
 		err = s.noteAlone(c.Dir)
 	}
-	if err = errors.Join(err, s.correct(c)); err != nil && !s.log.quiet.Load() {
-		c.Log.Error("the embedded etcd serves, and something is left to do", "cause", err)
+	if err = errors.Join(err, s.fixPeerURL(c)); err != nil && !s.log.quiet.Load() {
+		c.Log.Error("the embedded etcd is serving, but its setup is incomplete", "cause", err)
 	}
 }
 
@@ -139,8 +137,8 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 	}
 	members, err := c.members()
 	if len(c.Join) > 0 && c.isNew() {
-		// The others count on a member from its addition on, and two need both: so
-		// what would keep this one from its start has been looked for before.
+		// An added member counts for the quorum at once, so all checks that could fail its start come
+		// first.
 		if err := conf.Validate(); err != nil {
 			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
 		}
@@ -176,17 +174,16 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.Dir = c.Dir
 	conf.InitialClusterToken = "miruvor"
 	conf.ListenClientUrls = c.urls(c.ClientAddr)
-	conf.AdvertiseClientUrls = c.urls(c.told(c.ClientAddr))
+	conf.AdvertiseClientUrls = c.urls(c.advertised(c.ClientAddr))
 	conf.ListenPeerUrls = c.urls(c.PeerAddr)
-	conf.AdvertisePeerUrls = c.urls(c.told(c.PeerAddr))
+	conf.AdvertisePeerUrls = c.urls(c.advertised(c.PeerAddr))
 
-	// What is kept is small and its history is worth nothing after an hour.
+	// The data is small, and history older than an hour is not needed.
 	conf.AutoCompactionMode = embed.CompactorModePeriodic
 	conf.AutoCompactionRetention = "1h"
 
-	// Members stand close together. What the death of a leading driver costs
-	// begins with this, for etcd's own leader often dies with it; half of etcd's
-	// default, and five times what lies between two heartbeats.
+	// Members are close together, and etcd's leader often dies with the leading driver, which adds
+	// this timeout to the failover. It is half of etcd's default, and five heartbeats.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
 	conf.LogLevel = "warn"
@@ -226,12 +223,11 @@ func (c Config) tls() transport.TLSInfo {
 // Ready is closed once the member serves: it has found a quorum.
 func (s *Server) Ready() <-chan struct{} { return s.etcd.Server.ReadyNotify() }
 
-// HasLeader reports whether the members have elected one of them: without a
-// quorum they cannot, and who led steps down within an election's time.
+// HasLeader reports whether etcd has a leader. Without a quorum the leader steps down within
+// an election timeout.
 func (s *Server) HasLeader() bool { return s.etcd.Server.Leader() != 0 }
 
-// Members are the names of all members, of which those that have never served
-// have none.
+// Members returns the names of all members, empty for one that never started.
 func (s *Server) Members() []string {
 	var names []string
 	for _, m := range s.etcd.Server.Cluster().Members() {
@@ -258,7 +254,7 @@ func (s *Server) Failure(ctx context.Context) error {
 
 var errStopped = errors.New("it was told to stop, or the other members removed it: to have it back, start it on an empty directory with --join")
 
-// Client speaks with the member without a socket in between.
+// Client returns an in-process client.
 func (s *Server) Client() *clientv3.Client { return s.client }
 
 // Close stops the member. What etcd acknowledged is on disk. Further calls do

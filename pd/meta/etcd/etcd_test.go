@@ -39,7 +39,7 @@ func TestMembersThatListenEverywhereTellWhere(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	var first *etcd.Server
 	for i, name := range []string{"a", "b"} {
-		c := etcd.Config{Name: name, Dir: t.TempDir(), AdvertiseHost: "127.0.0.1", ClientAddr: everywhere(addrs[2*i]), PeerAddr: everywhere(addrs[2*i+1])}
+		c := etcd.Config{Name: name, Dir: t.TempDir(), AdvertiseHost: "127.0.0.1", ClientAddr: wildcardAddr(addrs[2*i]), PeerAddr: wildcardAddr(addrs[2*i+1])}
 		if first != nil {
 			c.Join = addrs[:1]
 		}
@@ -70,8 +70,8 @@ func TestMembersThatListenEverywhereTellWhere(t *testing.T) {
 	}
 }
 
-// everywhere is an address of this machine, listened on at all of them.
-func everywhere(addr string) string { return strings.Replace(addr, "127.0.0.1", "0.0.0.0", 1) }
+// wildcardAddr is an address of this machine, listened on at all of them.
+func wildcardAddr(addr string) string { return strings.Replace(addr, "127.0.0.1", "0.0.0.0", 1) }
 
 // The others can remove a member that lives; it must not stay as if it served.
 func TestARemovedMemberSaysSo(t *testing.T) {
@@ -129,7 +129,7 @@ func remove(ctx context.Context, t *testing.T, c *clientv3.Client, name string) 
 
 // Of two members both are needed. One that cannot start must not be counted on by
 // the one that runs.
-func TestWhoCannotStartDoesNotJoin(t *testing.T) {
+func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -161,7 +161,7 @@ func TestWhoCannotStartDoesNotJoin(t *testing.T) {
 // they reach it, also if it once told them to call themselves.
 func TestOthersAreToldWhereTheMemberIs(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
-	c := etcd.Config{Name: "a", Dir: t.TempDir(), ClientAddr: everywhere(addrs[0]), PeerAddr: everywhere(addrs[1])}
+	c := etcd.Config{Name: "a", Dir: t.TempDir(), ClientAddr: wildcardAddr(addrs[0]), PeerAddr: wildcardAddr(addrs[1])}
 	for _, host := range []string{"", "127.0.0.1"} {
 		c.AdvertiseHost = host
 		s, err := etcd.Start(t.Context(), c)
@@ -187,7 +187,7 @@ func TestOthersAreToldWhereTheMemberIs(t *testing.T) {
 		}
 		if host == "" {
 			b := etcd.Config{Name: "b", Dir: t.TempDir(), ClientAddr: addrs[2], PeerAddr: addrs[3], Join: []string{addrs[0]}}
-			if _, err := etcd.Start(t.Context(), b); err == nil || !strings.Contains(err.Error(), "leads each machine to itself") {
+			if _, err := etcd.Start(t.Context(), b); err == nil || !strings.Contains(err.Error(), "wildcard address") {
 				t.Errorf("another joins whom it cannot reach: %v", err)
 			}
 		}

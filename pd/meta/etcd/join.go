@@ -16,21 +16,19 @@ import (
 )
 
 const (
-	// joinTimeout bounds what a joining member asks of the others, aliveTimeout
-	// how long the member whose place it takes has to show that it lives.
+	// joinTimeout bounds the join, aliveTimeout the probe of the member to be replaced.
 	joinTimeout  = 25 * time.Second
 	aliveTimeout = 5 * time.Second
 )
 
-// ErrTaken means that the member whose place was to be taken lives.
-var ErrTaken = errors.New("the place is taken")
+// ErrTaken means that the member to be replaced is running.
+var ErrTaken = errors.New("the name is in use")
 
-// join takes the place of the member of the same name, or a new one, in the
-// cluster to which the endpoints belong, and returns its members. It is for a
-// directory that is empty; who has been a member goes on as the one it was.
+// join adds this member to the cluster at the endpoints, replacing one of the same name, and
+// returns the members. It is only for an empty directory.
 //
-// A member that died between its addition and its first start finds itself
-// added: that one has no name yet, and its address.
+// After a crash between its addition and its first start, the member is already listed, with
+// its address and no name.
 func (c Config) join(ctx context.Context) (members []member, err error) {
 	client, err := Dial(c.Join, c.TLS, c.Log)
 	if err != nil {
@@ -39,7 +37,7 @@ func (c Config) join(ctx context.Context) (members []member, err error) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	self := c.url(c.told(c.PeerAddr))
+	self := c.url(c.advertised(c.PeerAddr))
 	list, err := client.MemberList(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for the members of the cluster: %w; name the etcd client addresses of placement drivers that run with --join",
@@ -47,8 +45,8 @@ func (c Config) join(ctx context.Context) (members []member, err error) {
 	}
 	all, added := list.Members, false
 	for _, m := range list.Members {
-		if at := nowhere(m); at != "" && m.Name != c.Name {
-			return nil, fmt.Errorf("%s tells others to call it at %s, which leads each machine to itself: start it again, with --advertise-addr, and then this one", m.Name, at)
+		if at := wildcardURL(m); at != "" && m.Name != c.Name {
+			return nil, fmt.Errorf("%s advertises the wildcard address %s: restart it with --advertise-addr, then start this one", m.Name, at)
 		}
 	}
 	for _, m := range list.Members {
@@ -100,14 +98,14 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 	}
 }
 
-// replace removes the member whose place is taken, unless it lives.
+// replace removes the member of the same name, unless it is running.
 func (c Config) replace(ctx context.Context, client *clientv3.Client, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
 	for _, url := range old.ClientURLs {
 		ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 		_, err := client.Status(ctx, url)
 		cancel()
 		if err == nil {
-			return nil, fmt.Errorf("%w: %s lives and answers at %s: stop it first, or choose another --name", ErrTaken, c.Name, url)
+			return nil, fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, url)
 		}
 	}
 	resp, err := client.MemberRemove(ctx, old.ID)

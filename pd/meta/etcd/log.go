@@ -21,9 +21,9 @@ type logCore struct {
 
 func newLogCore(log *slog.Logger) logCore { return logCore{log, new(atomic.Bool)} }
 
-// chatter starts the warnings that are about nothing: we use neither etcd's
-// users nor a port for grpc of its own.
-var chatter = []string{
+// ignoredWarnings are prefixes of warnings that do not apply: we use neither etcd's users nor
+// a separate gRPC port.
+var ignoredWarnings = []string{
 	"simple token is not cryptographically signed",
 	"Running http and grpc server on single port",
 }
@@ -47,7 +47,7 @@ func (c logCore) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.Check
 // Write implements zapcore.Core.
 func (c logCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	isChatter := func(start string) bool { return strings.HasPrefix(e.Message, start) }
-	if c.quiet.Load() || slices.ContainsFunc(chatter, isChatter) {
+	if c.quiet.Load() || slices.ContainsFunc(ignoredWarnings, isChatter) {
 		return nil
 	}
 	level := slog.LevelWarn

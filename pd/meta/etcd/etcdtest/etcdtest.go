@@ -40,8 +40,8 @@ func Main(tests *testing.M, m **Member) {
 	os.Exit(code)
 }
 
-// Endpoint starts a member for this test alone and returns where it serves. It
-// is for what dials etcd itself, and so has no part of its own in a shared one.
+// Endpoint starts a private member and returns its address. It is for code that dials etcd
+// itself and so cannot use a key prefix.
 func Endpoint(t testing.TB) string {
 	t.Helper()
 	m, err := start()
@@ -89,14 +89,14 @@ func (m *Member) Client(t testing.TB) *clientv3.Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	part := filepath.Dir(t.TempDir()) // which tells also the runs of one test apart
+	part := filepath.Dir(t.TempDir()) // unique for each run of a test
 	c.KV = namespace.NewKV(c.KV, part)
 	c.Watcher = namespace.NewWatcher(c.Watcher, part)
 	c.Lease = namespace.NewLease(c.Lease, part)
 	return c
 }
 
-// FreeAddrs returns loopback addresses that nobody listens on at the moment.
+// FreeAddrs returns currently unused loopback addresses.
 func FreeAddrs(t testing.TB, n int) []string {
 	t.Helper()
 	addrs, err := freeAddrs(n)

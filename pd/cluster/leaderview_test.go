@@ -30,7 +30,7 @@ func says(peer int, generation uint32, term uint64, leader int, confIndex uint64
 	return r
 }
 
-func TestTheNewestWordIsBelieved(t *testing.T) {
+func TestTheNewestReportWins(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		reports []*pdpb.ReplicaReport
@@ -48,16 +48,16 @@ func TestTheNewestWordIsBelieved(t *testing.T) {
 		{"a leader that steps down is believed", list(says(1, 1, 5, 1, 3), says(1, 1, 5, 0, 3)), 0, 3},
 		{"and its followers' old word does not bring it back", list(says(1, 1, 5, 1, 3), says(1, 1, 5, 0, 3), says(2, 1, 5, 1, 3)), 0, 3},
 		{"a candidate heard after its first follower still becomes leader", list(says(2, 1, 5, 1, 3), says(1, 1, 5, 0, 3), says(1, 1, 5, 1, 3)), 1, 3},
-		{"whoever campaigns does not contradict a leader", list(says(1, 1, 5, 1, 3), says(2, 1, 6, 0, 3)), 1, 3},
+		{"a candidate does not contradict a leader", list(says(1, 1, 5, 1, 3), says(2, 1, 6, 0, 3)), 1, 3},
 		{"nor does it keep one from being heard", list(says(2, 1, 6, 0, 3), says(1, 1, 5, 1, 3)), 1, 3},
-		{"a leader that campaigns anew leads no more", list(says(1, 1, 5, 1, 3), says(1, 1, 6, 0, 3)), 0, 3},
+		{"a leader that campaigns again leads no more", list(says(1, 1, 5, 1, 3), says(1, 1, 6, 0, 3)), 0, 3},
 		{"and its first follower is believed", list(says(1, 1, 5, 1, 3), says(1, 1, 6, 0, 3), says(2, 1, 6, 1, 3)), 1, 3},
 		{"a newer generation has no leader of before", list(says(1, 1, 5, 1, 3), says(2, 2, 6, 0, 3)), 0, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var b belief
+			var b leaderView
 			for _, r := range c.reports {
-				b.hear(r)
+				b.observe(r)
 			}
 			var want ident.PeerID
 			if c.leader > 0 {
@@ -78,15 +78,15 @@ func list(reports ...*pdpb.ReplicaReport) []*pdpb.ReplicaReport { return reports
 // Stores report each in its own order, but nothing orders them among each
 // other. Whatever the interleaving, the newest reign and configuration win, and
 // the last reign's leader is the one who leads it, unless it stepped down.
-func TestBeliefDoesNotDependOnWhoseReportComesFirst(t *testing.T) {
+func TestTheLeaderViewDoesNotDependOnReportOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHistory(t)
-		var b belief
+		var b leaderView
 		for _, r := range interleave(t, h.said) {
-			b.hear(r)
+			b.observe(r)
 		}
-		if b.reign != h.last.reign {
-			t.Fatalf("believes in reign %v, the newest is %v", b.reign, h.last.reign)
+		if b.leaderTerm != h.last.leaderTerm {
+			t.Fatalf("believes in reign %v, the newest is %v", b.leaderTerm, h.last.leaderTerm)
 		}
 		if b.leader != h.leader {
 			t.Fatalf("believes in leader %v, not %v", b.leader, h.leader)
@@ -117,7 +117,7 @@ func drawHistory(t *rapid.T) (h history) {
 		for range rapid.IntRange(0, 2).Draw(t, "changes") {
 			index++
 		}
-		now := reign{generation, term}
+		now := leaderTerm{generation, term}
 		h.last, h.conf, h.leader = confAt{now, index}, confAt{now, index}, trio[leader-1]
 
 		if rapid.Bool().Draw(t, "campaigned in public") {

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Wish is a change of one shard that a person asked for.
-type Wish struct {
+// AdminRequest is a shard change that an administrator requested (pdpb.Wish).
+type AdminRequest struct {
 	Shard ident.ShardID
 	// Action of zero is a move.
 	Action pdpb.ShardAction
@@ -21,9 +21,9 @@ type Wish struct {
 	From, To ident.StoreID
 }
 
-// Granted reports whether the shard is as wished. While nobody is known to lead
-// it, its members may only not have been told yet.
-func (w Wish) Granted(sh *cluster.ShardInfo) bool {
+// Granted reports whether the request is fulfilled. Without a known leader the members may be
+// incomplete.
+func (w AdminRequest) Granted(sh *cluster.ShardInfo) bool {
 	if sh.Leader == 0 {
 		return false
 	}
@@ -41,12 +41,12 @@ func (w Wish) Granted(sh *cluster.ShardInfo) bool {
 }
 
 // adds reports whether a store is to take a replica.
-func (w Wish) adds() bool {
+func (w AdminRequest) adds() bool {
 	return w.Action != pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER && w.Action != pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA
 }
 
-// layout is how the shard shall be.
-func (w Wish) layout(ps *pass, sh *cluster.ShardInfo) operator.Layout {
+// layout returns the target layout.
+func (w AdminRequest) layout(ps *pass, sh *cluster.ShardInfo) operator.Layout {
 	layout := operator.Of(sh)
 	if w.Action == pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER {
 		return layout.LedBy(w.To)
@@ -60,8 +60,8 @@ func (w Wish) layout(ps *pass, sh *cluster.ShardInfo) operator.Layout {
 	return ps.leaderAway(sh, layout, w.From)
 }
 
-// String is the wish in words.
-func (w Wish) String() string {
+// String describes the request.
+func (w AdminRequest) String() string {
 	switch w.Action {
 	case pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER:
 		return fmt.Sprintf("store %v to lead", w.To)
@@ -73,9 +73,8 @@ func (w Wish) String() string {
 	return fmt.Sprintf("a move from store %v to store %v", w.From, w.To)
 }
 
-// planWishes changes shards as asked. What stands against a store for the sake of
-// the cluster stands against a wish as well.
-func planWishes(ps *pass) {
+// planRequests plans the requested changes. The placement filters apply to them too.
+func planRequests(ps *pass) {
 	for _, w := range ps.wishes {
 		if sh := ps.Shard(w.Shard); sh != nil && !w.Granted(sh) {
 			if i := ps.index(sh); ps.idle(i) {
@@ -85,10 +84,10 @@ func planWishes(ps *pass) {
 	}
 }
 
-func (ps *pass) grant(i int, w Wish) {
+func (ps *pass) grant(i int, w AdminRequest) {
 	sh := &ps.Shards[i]
 	at := ps.Place(w.To)
-	q := &placement.Question{Shard: sh, Kept: keptBeside(sh, w.From, nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, w.From, nil), Urgent: true}
 	switch {
 	case w.To != 0 && at < 0:
 		ps.say("there is no store %v", w.To)
@@ -96,14 +95,14 @@ func (ps *pass) grant(i int, w Wish) {
 		ps.say("store %v cannot take the replica", w.To)
 		ps.show(func() []placement.Verdict { return []placement.Verdict{ps.HostVerdict(q, at)} })
 	default:
-		ps.add(i, w.layout(ps, sh), true, "asked for by a person")
+		ps.add(i, w.layout(ps, sh), true, "requested by an administrator")
 	}
 }
 
-func explainWishes(ps *pass, sh *cluster.ShardInfo) {
+func explainRequests(ps *pass, sh *cluster.ShardInfo) {
 	for _, w := range ps.wishes {
 		if w.Shard == sh.ID && !w.Granted(sh) {
-			ps.say("a person asked for %v", w)
+			ps.say("an administrator requested %v", w)
 			if i := ps.index(sh); ps.idle(i) {
 				ps.grant(i, w)
 			}

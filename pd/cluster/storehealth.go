@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// A store that arrived flapArrivals times within flapTime is unsteady until
-	// it has stayed for that long.
+	// A store that connected flapArrivals times within flapTime is unsteady until it has been
+	// stable for that long.
 	flapArrivals = 3
 	flapTime     = time.Minute
-	// A store that said nothing for standstill, twice the time between reports,
-	// arrives anew: it has lost what it led, though its stream has not ended.
-	standstill = 2 * time.Second
+	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
+	// has lost its leaderships although its stream is open.
+	unresponsiveAfter = 2 * time.Second
 	// A store whose writes take longer than slowest, and slowTimes as long as
 	// the median of all stores, is slow once that has lasted slowAfter, and until
 	// it has not been so for as long.
@@ -23,10 +23,10 @@ const (
 	slowAfter = 10 * time.Second
 )
 
-// conduct is how a store behaved lately.
-type conduct struct {
-	// arrivals are the times at which streams of the store began, or went on after
-	// a standstill, the latest last, at most flapArrivals.
+// storeHealth tracks whether a store is flapping or slow.
+type storeHealth struct {
+	// arrivals are the last flapArrivals times at which a stream began or resumed, the latest
+	// last.
 	arrivals []time.Time
 	// lagging is whether its writes took too long when it last reported, since
 	// when, and judged is whether it counts as slow.
@@ -35,22 +35,22 @@ type conduct struct {
 	judged  bool
 }
 
-// arrive takes note of a new stream, or of one that goes on.
-func (c *conduct) arrive(now time.Time) {
+// recordConnect records a new or resumed stream.
+func (c *storeHealth) recordConnect(now time.Time) {
 	c.arrivals = append(c.arrivals, now)
 	if len(c.arrivals) > flapArrivals {
 		c.arrivals = slices.Delete(c.arrivals, 0, 1)
 	}
 }
 
-func (c *conduct) unsteady(now time.Time) bool {
+func (c *storeHealth) unsteady(now time.Time) bool {
 	return len(c.arrivals) == flapArrivals &&
 		c.arrivals[flapArrivals-1].Sub(c.arrivals[0]) < flapTime &&
 		now.Sub(c.arrivals[flapArrivals-1]) < flapTime
 }
 
-// write takes note of how long writes take, beside the median of all stores.
-func (c *conduct) write(took, median time.Duration, now time.Time) {
+// recordLatency compares the store's write latency with the median of all stores.
+func (c *storeHealth) recordLatency(took, median time.Duration, now time.Time) {
 	if lagging := took > slowest && took > slowTimes*median; lagging != c.lagging {
 		c.lagging, c.since = lagging, now
 	}
@@ -59,20 +59,20 @@ func (c *conduct) write(took, median time.Duration, now time.Time) {
 	}
 }
 
-func (c *conduct) slow(time.Time) bool { return c.judged }
+func (c *storeHealth) slow(time.Time) bool { return c.judged }
 
-// noteConduct takes in what a report says about how the store is.
-func (v *View) noteConduct(s *store, report *pdpb.StoreReport, now time.Time) {
+// updateHealth updates a store's health from its report.
+func (v *View) updateHealth(s *store, report *pdpb.StoreReport, now time.Time) {
 	if report.Stats == nil {
 		return
 	}
-	s.conduct.write(micros(report.Stats.WriteMicros), v.medianWrite, now)
+	s.storeHealth.recordLatency(micros(report.Stats.WriteMicros), v.medianWrite, now)
 }
 
 func micros(n uint64) time.Duration { return time.Duration(n) * time.Microsecond }
 
-// lookAtWrites finds how long writes take half of the stores at most.
-func (v *View) lookAtWrites() {
+// updateMedianWrite computes the median write latency of the stores.
+func (v *View) updateMedianWrite() {
 	var all []uint64
 	for _, s := range v.stores {
 		if s.stats != nil {
@@ -94,8 +94,8 @@ type traffic struct {
 	reads, writes float64
 }
 
-// hear takes in the counters of a leader. Those of another one begin anew.
-func (t *traffic) hear(r *pdpb.ReplicaReport, now time.Time) {
+// observe updates the rates from a leader's counters. A new leader resets the baseline.
+func (t *traffic) observe(r *pdpb.ReplicaReport, now time.Time) {
 	elapsed := now.Sub(t.at).Seconds()
 	if same := t.leader == r.Peer && r.ReadsServed >= t.readsServed && r.WritesServed >= t.writesServed; same && elapsed > 0 {
 		part := min(1, elapsed/10)

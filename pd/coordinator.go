@@ -11,29 +11,29 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// keeperInterval is how often the keeper looks for work if nothing wakes it.
-const keeperInterval = time.Second
+// coordinatorInterval is how often the coordinator looks for work if nothing wakes it.
+const coordinatorInterval = time.Second
 
-// keeper does what a leader does unasked: it makes the first shards, forms them,
-// and forms anew those that lost most of their names. It is the only writer of shards in its term.
-type keeper struct {
+// coordinator does the leader's background work: it creates, forms, recovers and schedules
+// shards. It is the only writer of shard records in its term.
+type coordinator struct {
 	*term
 	// shards are the records as last read or written; their revisions guard the
 	// next write.
 	shards map[ident.ShardID]meta.Shard
-	// stale: a write's outcome is unknown, so promises must be read again.
+	// stale: a write's outcome is unknown, so records must be read again.
 	stale   bool
 	placing placing
 }
 
-// keep works until the term is over and returns why.
-func (k *keeper) keep(ctx context.Context) error {
-	tick := time.NewTicker(keeperInterval)
+// run works until the term is over and returns why.
+func (k *coordinator) run(ctx context.Context) error {
+	tick := time.NewTicker(coordinatorInterval)
 	defer tick.Stop()
 	step := time.NewTicker(stride)
 	defer step.Stop()
 	for {
-		if err := k.turn(ctx); err != nil {
+		if err := k.runOnce(ctx); err != nil {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -41,7 +41,7 @@ func (k *keeper) keep(ctx context.Context) error {
 				return err
 			}
 			k.stale = true
-			k.log.Warn("keeper will try again", "cause", err)
+			k.log.Warn("coordinator failed, retrying", "cause", err)
 		}
 		if err := k.wait(ctx, tick.C, step.C); err != nil {
 			return err
@@ -49,8 +49,8 @@ func (k *keeper) keep(ctx context.Context) error {
 	}
 }
 
-// wait returns when there may be work. Meanwhile it does what others ask of it.
-func (k *keeper) wait(ctx context.Context, tick, step <-chan time.Time) error {
+// wait serves queued calls until there may be work.
+func (k *coordinator) wait(ctx context.Context, tick, step <-chan time.Time) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -69,14 +69,14 @@ func (k *keeper) wait(ctx context.Context, tick, step <-chan time.Time) error {
 	}
 }
 
-// turn does what is to do now.
-func (k *keeper) turn(ctx context.Context) error {
+// runOnce does the work that is due.
+func (k *coordinator) runOnce(ctx context.Context) error {
 	if k.stale {
-		if err := k.read(ctx); err != nil {
+		if err := k.loadRecords(ctx); err != nil {
 			return err
 		}
 	}
-	if err := k.found(ctx); err != nil {
+	if err := k.bootstrap(ctx); err != nil {
 		return err
 	}
 	if err := k.form(ctx); err != nil {
@@ -91,9 +91,9 @@ func (k *keeper) turn(ctx context.Context) error {
 	return k.place(ctx, time.Now())
 }
 
-// read takes in all promises. Shards count once all of the first ones are
-// written: before, the table of routes would have gaps.
-func (k *keeper) read(ctx context.Context) error {
+// loadRecords reads all records from etcd. It ignores shards until all initial ones are
+// written, because the route table would have gaps.
+func (k *coordinator) loadRecords(ctx context.Context) error {
 	release, err := k.holdRegistry(ctx)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (k *keeper) read(ctx context.Context) error {
 		return err
 	}
 	k.shards = make(map[ident.ShardID]meta.Shard)
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		v.SetLevel(stored)
 		for _, s := range p.StoresByRevision() {
 			v.PromiseStore(s.Store, uint64(s.Revision))
@@ -117,7 +117,7 @@ func (k *keeper) read(ctx context.Context) error {
 			return
 		}
 		for _, s := range p.Shards {
-			k.promise(v, s)
+			k.recordShard(v, s)
 		}
 		v.PromiseFounded()
 	})
@@ -127,27 +127,27 @@ func (k *keeper) read(ctx context.Context) error {
 	}
 	k.steer(steering)
 	k.stale = false
-	k.announce()
+	k.notifyStreams()
 	return nil
 }
 
-func (k *keeper) promise(v *cluster.View, s meta.Shard) {
+func (k *coordinator) recordShard(v *cluster.View, s meta.Shard) {
 	k.shards[ident.ShardID(s.Id)] = s
 	v.PromiseShard(s.Shard, time.Now())
 }
 
-// announce tells the streams that promises have changed.
-func (k *keeper) announce() {
-	k.routes.ring()
-	k.orders.ring()
+// notifyStreams tells the streams that records have changed.
+func (k *coordinator) notifyStreams() {
+	k.routes.notify()
+	k.orders.notify()
 }
 
-// found makes the first shards once enough stores run, and carries on a founding
-// that an earlier leader began.
-func (k *keeper) found(ctx context.Context) error {
+// bootstrap creates the initial shards once enough stores run, or resumes an earlier leader's
+// plan.
+func (k *coordinator) bootstrap(ctx context.Context) error {
 	var founded bool
 	var stores, cramped []ident.StoreID
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		founded, stores = v.Founded(), v.Founders(time.Now())
 		_, cramped = v.Cramped(stores)
 	})
@@ -163,13 +163,12 @@ func (k *keeper) found(ctx context.Context) error {
 			return err
 		}
 	}
-	k.log.Info("made the first shards", "shards", k.cluster.Settings.Shards, "stores", stores)
-	return k.read(ctx)
+	k.log.Info("created the initial shards", "shards", k.cluster.Settings.Shards, "stores", stores)
+	return k.loadRecords(ctx)
 }
 
-// form begins the first generation of every shard whose stores have named their
-// replicas.
-func (k *keeper) form(ctx context.Context) error {
+// form starts the first generation of every shard whose stores have reserved replica IDs.
+func (k *coordinator) form(ctx context.Context) error {
 	for {
 		due := k.due()
 		if len(due) == 0 {
@@ -179,20 +178,20 @@ func (k *keeper) form(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		k.see(func(v *cluster.View) {
+		k.withView(func(v *cluster.View) {
 			for _, s := range formed {
-				k.promise(v, s)
+				k.recordShard(v, s)
 			}
 		})
 		k.metrics.formed.Add(float64(len(formed)))
 		k.log.Info("formed shards", "shards", shardIDs(formed))
-		k.announce()
+		k.notifyStreams()
 	}
 }
 
-func (k *keeper) due() []meta.Formed {
+func (k *coordinator) due() []meta.Formed {
 	var due []meta.Formed
-	k.see(func(v *cluster.View) {
+	k.withView(func(v *cluster.View) {
 		now := time.Now()
 		for _, s := range v.Due(now) {
 			id := ident.ShardID(s.Id)

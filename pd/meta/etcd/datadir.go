@@ -13,16 +13,15 @@ import (
 	"github.com/miruvor/miruvor/internal/durable"
 )
 
-// What is wrong with the directory of a member. etcd itself waits for ever
-// where another process has it, and panics where the disk is full.
+// Errors of the data directory. etcd itself would block on a directory in use and panic on a
+// full disk.
 var (
 	ErrInUse    = errors.New("the directory of the placement driver is in use")
 	ErrDiskFull = errors.New("the disk is full")
 )
 
-// takePlace makes the directory and holds it until the file is closed. The
-// kernel gives it up with the process, however that ends.
-func takePlace(dir string) (*os.File, error) {
+// lockDir creates the directory and locks it until the file is closed or the process ends.
+func lockDir(dir string) (*os.File, error) {
 	// etcd would make its inner directories without syncing their names.
 	if err := durable.MkdirAll(datadir.ToSnapDir(dir), 0o700); err != nil {
 		return nil, fmt.Errorf("make the directory of the embedded etcd: %w; choose another with --data-dir", err)
@@ -55,7 +54,7 @@ func syncFileNames(dir string) error {
 	return nil
 }
 
-// checkRoom asks for a file of the log, which etcd makes ahead at every start.
+// checkRoom checks for space for the log file that etcd preallocates at each start.
 func checkRoom(dir string) error {
 	space, err := diskspace.Of(dir)
 	if err != nil {

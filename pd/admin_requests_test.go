@@ -20,7 +20,7 @@ import (
 
 // The driver that is asked dies once it has kept what was asked, and before it
 // has ordered anything. The next one does it, whatever it was.
-func TestTheNextDriverDoesWhatAPersonAsked(t *testing.T) {
+func TestTheNextDriverCompletesAnAdminRequest(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)
@@ -51,9 +51,9 @@ func TestTheNextDriverDoesWhatAPersonAsked(t *testing.T) {
 	}
 }
 
-// The answer to what a person asked was lost, so it is asked again: while it is
+// The answer to what an administrator asked was lost, so it is asked again: while it is
 // being done, and when it has been.
-func TestWhatIsSentAgainIsDoneOnce(t *testing.T) {
+func TestARetriedRequestRunsOnce(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)
@@ -95,8 +95,8 @@ func TestWhatIsSentAgainIsDoneOnce(t *testing.T) {
 }
 
 // The write with which the driver forgets a wish fails, or the answer is lost:
-// what was called off is neither taken up again nor refused as unknown.
-func TestWhatIsCalledOffStaysSo(t *testing.T) {
+// what was cancelled is neither taken up again nor refused as unknown.
+func TestACancelledRequestStaysCancelled(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)
@@ -123,7 +123,7 @@ func TestWhatIsCalledOffStaysSo(t *testing.T) {
 }
 
 // startObedient makes a cluster of four stores, the last of them empty, in which
-// nothing moves unless a person asks. No driver is left.
+// nothing moves unless an administrator asks. No driver is left.
 func startObedient(t *testing.T, config Config) *moving {
 	first := startOn(t, member.Client(t), config)
 	m := startMoving(t, config.Addr, 3, 2)
@@ -262,7 +262,7 @@ func (m *moving) leaderOf(shard uint64) uint64 {
 	return uint64(ident.PeerID(m.groups.look(shard).leader).Store())
 }
 
-func TestAWishIsNotKeptForEver(t *testing.T) {
+func TestAnAdminRequestExpires(t *testing.T) {
 	now := time.Now()
 	wish := func(action pdpb.ShardAction, age time.Duration) *pdpb.Wish {
 		return &pdpb.Wish{Action: action, SinceMs: now.Add(-age).UnixMilli()}

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// leaderView is the latest known leader and membership of a shard. Once the leader itself has
+// reported, it does not depend on the order of reports.
+type leaderView struct {
+	// leaderTerm is the newest (generation, term) known to have had a leader. Raft elects at most
+	// one per term, so reports of one term cannot disagree.
+	leaderTerm leaderTerm
+	leader     ident.PeerID
+	// steppedDown: the leader reported that it no longer leads, so other reports of this term are
+	// stale.
+	steppedDown bool
+
+	// peers is the configuration at conf, the newest that a leader had applied.
+	conf  confAt
+	peers []*metapb.Peer
+}
+
+// leaderTerm orders leaderships.
+type leaderTerm struct {
+	generation uint32
+	term       uint64
+}
+
+func (r leaderTerm) compare(other leaderTerm) int {
+	return cmp.Or(cmp.Compare(r.generation, other.generation), cmp.Compare(r.term, other.term))
+}
+
+// confAt orders configurations.
+type confAt struct {
+	leaderTerm
+	index uint64
+}
+
+func (c confAt) compare(other confAt) int {
+	return cmp.Or(c.leaderTerm.compare(other.leaderTerm), cmp.Compare(c.index, other.index))
+}
+
+// observe records one replica's report.
+func (b *leaderView) observe(r *pdpb.ReplicaReport) {
+	said := leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
+	peer, leader := ident.PeerID(r.Peer), ident.PeerID(r.Leader)
+	b.observeLeader(said, peer, leader)
+	if leads(r) {
+		b.observeConf(confAt{said, r.ConfIndex}, r.Peers)
+	}
+}
+
+func (b *leaderView) observeLeader(said leaderTerm, peer, leader ident.PeerID) {
+	if leader == 0 {
+		b.observeNoLeader(said, peer)
+		return
+	}
+	switch newer := said.compare(b.leaderTerm); {
+	case newer < 0:
+		return
+	case newer > 0:
+		b.leaderTerm, b.leader, b.steppedDown = said, leader, false
+	case leader == peer || !b.steppedDown:
+		b.leader, b.steppedDown = leader, false
+	}
+}
+
+// observeNoLeader handles a replica that knows no leader. That proves nothing, however high
+// its term: it may be partitioned or removed, and campaign for ever. The report counts only
+// from the leader itself or from a newer generation.
+func (b *leaderView) observeNoLeader(said leaderTerm, peer ident.PeerID) {
+	switch {
+	case said.generation > b.leaderTerm.generation:
+		b.leaderTerm, b.leader, b.steppedDown = leaderTerm{generation: said.generation}, 0, false
+	case peer == b.leader && said.compare(b.leaderTerm) >= 0:
+		b.leader, b.steppedDown = 0, true
+	}
+}
+
+func (b *leaderView) observeConf(at confAt, peers []*metapb.Peer) {
+	if len(peers) > 0 && at.compare(b.conf) >= 0 {
+		b.conf, b.peers = at, peers
+	}
+}
+
+// stepDown records that a store no longer leads the shard.
+func (b *leaderView) stepDown(store ident.StoreID) {
+	if b.leader.Store() == store {
+		b.leader, b.steppedDown = 0, true
+	}
+}
+
+// leads reports whether a replica says of itself that it leads.
+func leads(r *pdpb.ReplicaReport) bool {
+	return r.GetPeer() != 0 && r.Leader == r.Peer && r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING
+}
