@@ -1,5 +1,5 @@
-// Command simulator runs whole stores under faults, in virtual time, one seed
-// after another, and checks what their clients see. See package sim.
+// Command simulator runs stores under faults in virtual time, seed by seed, and checks what
+// their clients see. See package sim.
 package main
 
 import (
@@ -15,14 +15,14 @@ import (
 func main() {
 	c := sim.Campaign{Out: os.Stdout}
 	flag.Uint64Var(&c.From, "from", 1, "the first `seed`")
-	fresh := flag.Bool("fresh", false, "begin with a seed that nobody has run, in place of -from")
+	fresh := flag.Bool("fresh", false, "start at a random seed instead of -from")
 	flag.Uint64Var(&c.Seeds, "seeds", 200, "how `many` seeds to run")
-	flag.BoolVar(&c.Verbose, "v", false, "a line for each seed")
-	flag.BoolVar(&c.Trace, "trace", false, "tell everything that happens")
+	flag.BoolVar(&c.Verbose, "v", false, "print a line for each seed")
+	flag.BoolVar(&c.Trace, "trace", false, "print every event")
 	flag.StringVar(&c.Dir, "dir", "/dev/shm", "where the stores keep their logs: a `directory` in memory")
-	tell := flag.Bool("version", false, "say which release and commit this is")
+	showVersion := flag.Bool("version", false, "print the release and commit")
 	flag.Parse()
-	if *tell {
+	if *showVersion {
 		fmt.Fprintln(c.Out, version.String("simulator"))
 		return
 	}

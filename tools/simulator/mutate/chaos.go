@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 )
 
-// stir runs a real cluster some of whose processes have the bug, and expects
-// miruchaos to find that a promise is broken.
-func (m *mutant) stir(overlay string, files []string) error {
+// runChaos runs a real cluster with the patched daemons and expects miruchaos to report a
+// violation.
+func (m *mutant) runChaos(overlay string, files []string) error {
 	began := time.Now()
 	bin := filepath.Join(m.dir, "bin")
 	if err := m.binaries(bin, overlay, files); err != nil {
@@ -25,10 +25,10 @@ func (m *mutant) stir(overlay string, files []string) error {
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), append(flags, "--bin", bin, "--rounds", fmt.Sprint(m.rounds))...).CombinedOutput()
 	var exit *exec.ExitError
-	broken := brokenPromise.FindSubmatch(out)
+	broken := violation.FindSubmatch(out)
 	if !errors.As(err, &exit) || exit.ExitCode() != codeFound || broken == nil {
 		if err == nil {
-			err = errors.New("it ended well")
+			err = errors.New("exit code 0")
 		}
 		return fmt.Errorf("miruchaos found nothing in %s: %w\n%s", plural.Of(m.rounds, "round"), err, out[max(0, len(out)-300):])
 	}
@@ -36,17 +36,17 @@ func (m *mutant) stir(overlay string, files []string) error {
 	return nil
 }
 
-// codeFound is miruchaos's exit code for a broken promise.
+// codeFound is miruchaos's exit code for a violated guarantee.
 const codeFound = 6
 
-var brokenPromise = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
+var violation = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
 
-// inRealCluster is what a patch says of itself whose bug a real cluster shows:
-// the simulator has no router and no RocksDB. Flags for miruchaos may follow.
+// inRealCluster marks a patch that needs a real cluster, because the simulator has no router
+// and no RocksDB. Flags for miruchaos may follow.
 var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos( --.*)?\.$`)
 
-// binaries makes a directory of all that a cluster needs. A daemon whose
-// source is patched is built anew; the others are linked.
+// binaries fills bin with the binaries of a cluster. Patched daemons are rebuilt; the others
+// are linked.
 func (m *mutant) binaries(bin, overlay string, files []string) error {
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (m *mutant) binaries(bin, overlay string, files []string) error {
 	return nil
 }
 
-// daemons are those that can have a bug, with where their source is.
+// daemons maps each daemon to its main package and source directories.
 var daemons = map[string]struct {
 	main    string
 	sources []string
@@ -94,7 +94,7 @@ func patchedMain(name string, files []string) string {
 	return ""
 }
 
-// compile shows that a bug for a real cluster can still be planted.
+// compile checks that a mutant for miruchaos still builds.
 func (m *mutant) compile(overlay string, files []string) error {
 	for name := range daemons {
 		if main := patchedMain(name, files); main != "" {

@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// directed is a test that a patch says will find its bug: for what a start
-// reads, or a single type promises, where the simulator would be a detour.
+// directed is a test that must catch a mutant. It suits bugs in startup or in a single type,
+// which a test reaches more easily than the simulator.
 type directed struct{ pkg, name string }
 
 var directedLine = regexp.MustCompile(`(?m)^Found by (Test\w+) in (\S+)\.$`)
 
-// directedBy reads the test from the words before a patch; nil if it names
-// none, and the simulator must find the bug.
+// directedBy returns the test named in a patch's description, or nil.
 func directedBy(patch []byte) *directed {
 	match := directedLine.FindSubmatch(patch)
 	if match == nil {
@@ -23,9 +22,8 @@ func directedBy(patch []byte) *directed {
 	return &directed{name: string(match[1]), pkg: string(match[2])}
 }
 
-// fail runs the test over the patched files and expects it to fail, and not for
-// want of building.
-func (m *mutant) fail(overlay string) error {
+// runTest expects the test to pass without the patch, and to build and fail with it.
+func (m *mutant) runTest(overlay string) error {
 	began := time.Now()
 	args := []string{"test", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
 	if out, err := exec.Command("go", append(args, "-v", m.test.pkg)...).CombinedOutput(); err != nil || !ran(m.test.name).Match(out) {
@@ -34,7 +32,7 @@ func (m *mutant) fail(overlay string) error {
 	out, err := exec.Command("go", append(args, "-overlay", overlay, m.test.pkg)...).CombinedOutput()
 	switch {
 	case err == nil:
-		return fmt.Errorf("%s passes in spite of it", m.test.name)
+		return fmt.Errorf("%s passes with the bug", m.test.name)
 	case !failed.Match(out):
 		return fmt.Errorf("it does not build: %s", out)
 	}

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// The page for people lists what is planted, no more and no less, and names the
-// test where one is owed.
+// The README has a row for each patch, with its directed test, and no other rows.
 func TestThePageListsEveryMutant(t *testing.T) {
 	page, err := os.ReadFile("../mutants/README.md")
 	if err != nil {
@@ -41,8 +40,7 @@ func TestThePageListsEveryMutant(t *testing.T) {
 	}
 }
 
-// A change of what is patched must renew the patch, not wait for the next long
-// run to find that the bug is planted no more.
+// A stale patch must fail here, without waiting for the next make mutants.
 func TestEveryPatchApplies(t *testing.T) {
 	t.Chdir("../../..")
 	patches, err := filepath.Glob("tools/simulator/mutants/*.patch")

@@ -21,8 +21,7 @@ type runner struct {
 	out           io.Writer
 	patches, only string
 	seeds         uint64
-	// chaos is the directory of built binaries; if it is not empty, miruchaos
-	// must find the bugs in so many rounds.
+	// chaos is the directory of built binaries. If set, miruchaos must find the bugs.
 	chaos  string
 	rounds int
 }
@@ -39,7 +38,7 @@ func (r *runner) run() error {
 	var failures []error
 	for _, name := range names {
 		m := mutant{patch: name, seeds: r.seeds, chaos: r.chaos, rounds: r.rounds, out: r.out}
-		if err := m.prove(); err != nil {
+		if err := m.check(); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", m.name(), err))
 			fmt.Fprintf(r.out, "%-32s NOT CAUGHT  %v\n", m.name(), err)
 		}
@@ -53,7 +52,7 @@ type mutant struct {
 	seeds  uint64
 	chaos  string
 	rounds int
-	// test finds the bug, where the simulator is not meant to.
+	// test, if set, must find the bug instead of the simulator.
 	test *directed
 	// real: only a real cluster shows it.
 	real       bool
@@ -64,9 +63,9 @@ type mutant struct {
 
 func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
 
-// prove plants the bug and expects that the simulator finds it, or the test
+// check plants the bug and expects that the simulator finds it, or the test
 // that the patch names.
-func (m *mutant) prove() error {
+func (m *mutant) check() error {
 	dir, err := os.MkdirTemp("", "miruvor-mutant-")
 	if err != nil {
 		return err
@@ -83,16 +82,16 @@ func (m *mutant) prove() error {
 	}
 	switch {
 	case m.chaos != "":
-		return m.stir(overlay, files)
+		return m.runChaos(overlay, files)
 	case m.real:
 		return m.compile(overlay, files)
 	case m.test != nil:
-		return m.fail(overlay)
+		return m.runTest(overlay)
 	}
 	if err := m.build(overlay, m.binary(), "./tools/simulator"); err != nil {
 		return err
 	}
-	return m.hunt()
+	return m.runSimulator()
 }
 
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
@@ -118,7 +117,7 @@ func (m *mutant) apply() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The ceiling keeps git from taking the copies for a part of a repository.
+	// The ceiling stops git from treating the copies as part of a repository.
 	apply := exec.Command("git", "apply", "--whitespace=nowarn", path)
 	apply.Dir = m.dir
 	apply.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(m.dir))
@@ -139,7 +138,7 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, data, fs.FileMode(0o600))
 }
 
-// overlay writes what tells go to take the patched files, and returns where.
+// overlay writes the file for go build -overlay and returns its path.
 func (m *mutant) overlay(files []string) (string, error) {
 	root, err := os.Getwd()
 	if err != nil {
@@ -170,8 +169,8 @@ func (m *mutant) binary() string { return filepath.Join(m.dir, "simulator") }
 
 var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
 
-// hunt runs the mutant until the simulator finds something.
-func (m *mutant) hunt() error {
+// runSimulator runs the patched simulator and expects a seed to fail.
+func (m *mutant) runSimulator() error {
 	began := time.Now()
 	out, err := exec.Command(m.binary(), "-seeds", fmt.Sprint(m.seeds)).CombinedOutput()
 	find := found.FindSubmatch(out)

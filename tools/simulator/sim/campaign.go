@@ -19,13 +19,13 @@ type Campaign struct {
 
 // Bounds of a campaign's extra work.
 const (
-	// One seed of so many is run twice and compared.
+	// Every nth seed runs twice to check determinism.
 	repeatEvery = 25
-	// porcupine may think so long about one key.
-	opinionBudget = 20 * time.Millisecond
+	// Porcupine's time limit per key.
+	porcupineBudget = 20 * time.Millisecond
 )
 
-// Run returns the first find, with the command that replays it.
+// Run returns the first failure, with the command that replays it.
 func (c *Campaign) Run() error {
 	dir, err := os.MkdirTemp(c.Dir, "miruvor-simulator-")
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Campaign) Run() error {
 	for seed := c.From; seed < c.From+c.Seeds; seed++ {
 		r := Run(seed, c.options(dir))
 		if c.Verbose {
-			c.tell(&r)
+			c.printResult(&r)
 		}
 		if r.Failure == "" && (seed-c.From)%repeatEvery == 0 {
 			again := Run(seed, Options{Dir: dir})
@@ -46,28 +46,28 @@ func (c *Campaign) Run() error {
 			}
 		}
 		if r.Failure != "" {
-			return fmt.Errorf("seed %d (%s) fails: %s\nreplay: go run ./tools/simulator -from %d -seeds 1 -trace", seed, r.Plot, r.Failure, seed)
+			return fmt.Errorf("seed %d (%s) fails: %s\nreplay: go run ./tools/simulator -from %d -seeds 1 -trace", seed, r.Scenario, r.Failure, seed)
 		}
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d sent in vain, %d moves, %d shards formed anew, both in %d runs, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(c.Seeds, "seed"), took.Seconds(), float64(c.Seeds)/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
-		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Reformed, sum.Both, float64(sum.Length)/float64(second), sum.Undecided)
+		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
 
 func (c *Campaign) options(dir string) Options {
-	o := Options{Dir: dir, SecondOpinion: opinionBudget}
+	o := Options{Dir: dir, PorcupineTimeout: porcupineBudget}
 	if c.Trace {
 		o.Trace = c.Out
 	}
 	return o
 }
 
-func (c *Campaign) tell(r *Result) {
+func (c *Campaign) printResult(r *Result) {
 	fmt.Fprintf(c.Out, "seed %d %s: %d answered, %d unknown, %d refused, %d effects, %d crashes, %d events, hash %016x %s\n",
-		r.Seed, r.Plot, r.Answered, r.Unknown, r.Refused, r.Effects, r.Crashes, r.Events, r.Hash, r.Failure)
+		r.Seed, r.Scenario, r.Answered, r.Unknown, r.Refused, r.Effects, r.Crashes, r.Events, r.Hash, r.Failure)
 }
 
 func (r *Result) add(o *Result) {
@@ -79,8 +79,8 @@ func (r *Result) add(o *Result) {
 	r.Snapshots += o.Snapshots
 	r.Failed += o.Failed
 	r.Departed += o.Departed
-	r.Reformed += o.Reformed
-	if o.Departed > 0 && o.Reformed > 0 {
+	r.Recovered += o.Recovered
+	if o.Departed > 0 && o.Recovered > 0 {
 		r.Both++
 	}
 	r.Length += o.Length

@@ -8,47 +8,47 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// client does one operation after another, each at the store that it believes
-// leads. It sends again what was refused, and what has a session.
+// client sends one operation at a time to the presumed leader. It retries refused operations
+// and those with a session.
 type client struct {
 	world   *World
 	number  int
 	session clientSession
 	leaders map[ident.ShardID]ident.StoreID
-	known   map[string]seen // the newest record of a key that it saw
+	known   map[string]observation // the newest record of a key that it saw
 	stopped bool
-	resting bool // it began nothing because it was stopped
-	// stubborn, if set, is whom it asks whatever others say.
-	stubborn ident.StoreID
-	// keen clients want one key of theShard, all the time.
-	keen bool
+	idle    bool // no operation is scheduled because it was stopped
+	// pinnedStore, if set, receives all requests regardless of leader hints.
+	pinnedStore ident.StoreID
+	// hotKey makes the client use a single key of targetShard at a high rate.
+	hotKey bool
 }
 
 const (
-	patience = 400 * millisecond // for one answer
-	deadline = 600 * millisecond // for all attempts
-	keys     = 3                 // of each shard, beside a counter
+	attemptTimeout = 400 * millisecond // for one answer
+	deadline       = 600 * millisecond // for all attempts
+	keys           = 3                 // of each shard, beside a counter
 )
 
 func newClient(w *World, number int) *client {
 	w.sessions++
-	return &client{world: w, number: number, session: clientSession{client: w.sessions}, leaders: map[ident.ShardID]ident.StoreID{}, known: map[string]seen{}}
+	return &client{world: w, number: number, session: clientSession{client: w.sessions}, leaders: map[ident.ShardID]ident.StoreID{}, known: map[string]observation{}}
 }
 
 // next begins an operation, and the one after it when it has ended.
 func (c *client) next() {
 	if c.stopped {
-		c.resting = true
+		c.idle = true
 		return
 	}
-	if c.world.hushed {
+	if c.world.clientsPaused {
 		c.world.after(10*millisecond, c.next)
 		return
 	}
 	c.do(c.draw(), func(*operation) {
 		pause := 20 * millisecond
 		switch {
-		case c.keen:
+		case c.hotKey:
 			pause = 3 * millisecond
 		case c.world.shape.lazy && c.world.odds(0.3):
 			pause = 600 * millisecond
@@ -60,10 +60,10 @@ func (c *client) next() {
 func (c *client) draw() *operation {
 	w := c.world
 	o := &operation{shard: ident.ShardID(1 + w.rng.IntN(w.shape.shards))}
-	if c.keen {
-		o.shard, o.key = theShard, fmt.Sprintf("%d/0", theShard)
+	if c.hotKey {
+		o.shard, o.key = targetShard, fmt.Sprintf("%d/0", targetShard)
 		o.kind = pick(w, get, put)
-		if c.stubborn != 0 {
+		if c.pinnedStore != 0 {
 			o.kind = get
 		}
 		return o
@@ -73,7 +73,7 @@ func (c *client) draw() *operation {
 		return o
 	}
 	if w.odds(0.1) {
-		c.mortal(o)
+		c.useExpiringKey(o)
 		return o
 	}
 	if w.odds(0.2) {
@@ -86,8 +86,8 @@ func (c *client) draw() *operation {
 	}
 	o.key = fmt.Sprintf("%d/%d", o.shard, w.rng.IntN(keys))
 	o.kind = pick(w, get, get, get, put, put, put, put, remove)
-	if w.shape.fat {
-		o.fat = w.rng.IntN(32 << 10)
+	if w.shape.largeValues {
+		o.padding = w.rng.IntN(32 << 10)
 	}
 	if s, ok := c.known[o.key]; ok && o.kind != get && w.odds(0.4) {
 		c.condition(o, s)
@@ -96,7 +96,7 @@ func (c *client) draw() *operation {
 }
 
 // condition guards an operation by what the client saw last.
-func (c *client) condition(o *operation, s seen) {
+func (c *client) condition(o *operation, s observation) {
 	switch {
 	case s.absent:
 		o.guard = &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
@@ -111,17 +111,17 @@ func (c *client) condition(o *operation, s seen) {
 func (c *client) do(o *operation, then func(*operation)) {
 	o.began = c.world.now
 	c.session.stamp(c.world, o)
-	c.world.witness.begins(o)
+	c.world.checker.noteBegin(o)
 	a := &attempt{client: c, operation: o, then: then}
 	a.send()
 }
 
-// attempt is an operation under way.
+// attempt is an operation in flight.
 type attempt struct {
 	client    *client
 	operation *operation
 	then      func(*operation)
-	tries     int // an answer to an earlier try comes too late
+	tries     int // responses to earlier tries are ignored
 	at        *node
 	open      bool // an earlier try may have had its effect
 }
@@ -132,14 +132,14 @@ func (a *attempt) send() {
 	try := a.tries
 	a.at = a.client.target(a.operation.shard)
 	w.after(w.between(50*microsecond, 2*millisecond), func() { a.arrive(try, a.at) })
-	w.after(patience, func() { a.giveUp(try) })
+	w.after(attemptTimeout, func() { a.timeOut(try) })
 }
 
 // target is the store that the client believes leads, now and then another.
 func (c *client) target(id ident.ShardID) *node {
 	w := c.world
-	if c.stubborn != 0 {
-		return w.nodes[c.stubborn-1]
+	if c.pinnedStore != 0 {
+		return w.nodes[c.pinnedStore-1]
 	}
 	if leader := c.leaders[id]; leader != 0 && !w.odds(0.12) {
 		return w.nodes[leader-1]
@@ -149,33 +149,33 @@ func (c *client) target(id ident.ShardID) *node {
 
 func (a *attempt) arrive(try int, n *node) {
 	if !n.up() {
-		a.receive(try, nil) // nobody listens
+		a.receive(try, nil) // connection refused
 		return
 	}
-	w, life := a.client.world, n.life
+	w, incarnation := a.client.world, n.incarnation
 	n.store.Submit(&store.Request{Call: a.operation.request(max(1, w.pd.generation(a.operation.shard))), Answer: func(_ *store.Request, r *kvpb.Response) {
-		if n.life != life || !n.up() {
+		if n.incarnation != incarnation || !n.up() {
 			return
 		}
 		w.mark('R', uint64(n.id), r.Id, uint64(r.GetError().GetReason()))
-		a.checkPromise(n, r)
+		a.checkResponse(n, r)
 		w.after(w.between(50*microsecond, 2*millisecond), func() { a.receive(try, r) })
 	}})
 	n.kick()
 }
 
-// checkPromise looks at an answer where it is given.
-func (a *attempt) checkPromise(n *node, r *kvpb.Response) {
+// checkResponse checks a response at the moment the store sends it.
+func (a *attempt) checkResponse(n *node, r *kvpb.Response) {
 	if r.GetError() == nil {
 		told := *a.operation
 		told.answer = r
-		a.operation.said = promised{by: n, at: a.client.world.now, answer: r}
-		a.client.world.witness.promised(n, &told)
-		a.client.world.witness.durablyPromised(n, &told)
+		a.operation.returned = sentResponse{by: n, at: a.client.world.now, answer: r}
+		a.client.world.checker.checkApplied(n, &told)
+		a.client.world.checker.checkDurable(n, &told)
 	}
 }
 
-// receive takes an answer; nil means that surely nobody took the request.
+// receive handles a response; nil means that the request was not delivered.
 func (a *attempt) receive(try int, r *kvpb.Response) {
 	if try != a.tries {
 		return
@@ -196,7 +196,7 @@ func (a *attempt) receive(try int, r *kvpb.Response) {
 	}
 }
 
-// retry sends again what had no effect, or has a session.
+// retry resends an operation that had no effect or has a session.
 func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	c, o, w := a.client, a.operation, a.client.world
 	if o.effect != 0 && !a.open {
@@ -209,7 +209,7 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	if d.GetReason() == kvpb.Reason_REASON_NOT_AN_INTEGER {
 		w.fail("%v: %s", o, d.Message)
 	}
-	if w.now-o.began > o.patience() || c.stopped {
+	if w.now-o.began > o.retryTimeout() || c.stopped {
 		if a.open {
 			a.end(unknown)
 			return
@@ -226,7 +226,7 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	})
 }
 
-func (a *attempt) giveUp(try int) {
+func (a *attempt) timeOut(try int) {
 	if try != a.tries {
 		return
 	}
@@ -239,29 +239,29 @@ func (a *attempt) giveUp(try int) {
 	a.end(unknown)
 }
 
-func (a *attempt) end(f fate) {
+func (a *attempt) end(f outcome) {
 	c, o, w := a.client, a.operation, a.client.world
-	a.tries++ // whatever still comes is too late
-	o.ended, o.fate = w.now, f
+	a.tries++ // ignore late responses
+	o.ended, o.outcome = w.now, f
 	w.mark('O', uint64(o.number), uint64(f), o.effect)
-	w.say("client %d: %v ends as %v", c.number, o, f)
-	w.witness.ends(o)
-	if s := o.sightOrNothing(); s.absent || s.version != 0 {
+	w.tracef("client %d: %v ends as %v", c.number, o, f)
+	w.checker.checkEnd(o)
+	if s := o.observedOrZero(); s.absent || s.version != 0 {
 		if o.kind == remove && s.effect {
-			s = seen{absent: true}
+			s = observation{absent: true}
 		}
 		c.known[o.key] = s
 	}
 	a.then(o)
 }
 
-func (o *operation) sightOrNothing() seen {
-	if o.fate != answered {
-		return seen{}
+func (o *operation) observedOrZero() observation {
+	if o.outcome != answered {
+		return observation{}
 	}
-	return o.sight()
+	return o.observed()
 }
 
-func (f fate) String() string {
-	return [...]string{"under way", "answered", "refused", "unknown"}[f]
+func (f outcome) String() string {
+	return [...]string{"pending", "answered", "refused", "unknown"}[f]
 }

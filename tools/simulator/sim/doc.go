@@ -1,22 +1,20 @@
-// Package sim runs whole stores in virtual time on one goroutine.
+// Package sim runs a cluster deterministically, in virtual time on one goroutine.
 //
-// The stores are the product's own: kvnode/store with its workers, appliers,
-// recorder and readers turned by hand, shard and raftlog, kvnode/segment on a
-// directory in memory. In place of the rest stand
+// kvnode/store, shard, kvnode/segment and pd/cluster are the real code. The engine
+// (shard/engine/mem), network, clocks, clients and etcd are simulated. A run forms the
+// shards, injects faults, ends them, and expects every shard to become available.
+// The Checker compares each batch and response with the log order as it happens.
+// Porcupine then checks the clients' history without the log.
 //
-//	engine   shard/engine/mem, whose crashes can be staged, behind a tap
-//	network  loses, doubles, delays, reorders and cuts
-//	time     a queue of events; every loop, tick and message is one
-//	chance   one seed, for the plan of faults and for Raft's own jitter
-//	clients  write unique values and read a few keys through store.Submit
-//	PD       only what it takes to form the shards
+// Where to add
 //
-// A run has three acts: the shards form, a plot with or without a plan of
-// faults goes over them, and calm, in which every shard must come back. The
-// Witness sees every batch that reaches an engine and every answer that
-// reaches a client, and checks each against the order of the log the moment it
-// happens; porcupine, which knows nothing of a log, has the last word.
+//	a random fault     a case in injector.inject (faults.go); end it in healAndCheck (run.go)
+//	a fault sequence   a func(*World), listed in World.scenario (scenarios.go)
+//	a run parameter    shape.go
+//	a kind of request  operation.go, client.draw, and the model in porcupine.go
+//	an invariant       checker.go, responses.go or membership.go, with a patch in ../mutants
 //
-// Two runs of one seed are the same to the byte. One run at a time: Raft draws
-// its jitter from crypto/rand, which is the process's.
+// Two runs of a seed must be identical: draw from World.rng, schedule with World.after,
+// and do not depend on map order. A new draw changes what seeds do, so run make mutants.
+// Runs must not overlap: Raft draws its jitter from the global crypto/rand.Reader.
 package sim

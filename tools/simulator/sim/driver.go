@@ -8,50 +8,49 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// driver is one life of the placement driver that believes it leads.
+// driver is one term of a placement driver. It may be deposed without knowing.
 type driver struct {
 	pd     *pd
 	number uint64
 	view   *cluster.View
-	known  []promise // shard i+1 as last read or written
+	known  []shardRecord // shard i+1 as last read or written
 	dead   bool
 	rounds int
-	// deaf: it hears no store. Idle: it plans nothing more, and so does not notice
-	// that it leads no more.
-	deaf, idle bool
+	// An unreachable driver gets no reports. An idle one plans no moves, so it does not notice
+	// that it is deposed.
+	unreachable, idle bool
 
 	heard map[ident.StoreID]bool // in this term
 	moves map[ident.ShardID]*move
 }
 
-// readEvery is how many rounds the driver that leads goes by what it read. The
-// product's never has to read again, because its predecessor writes no more once
-// it leads. Here the predecessor may, and all is well as long as revisions are
-// compared.
+// readEvery is the number of rounds between the leader's reloads. The real driver needs none,
+// because its predecessor cannot write. Here the predecessor can, which is safe as long as
+// revisions are compared.
 const readEvery = 20
 
-// read takes in all that is promised.
+// read loads all records from etcd.
 func (d *driver) read() {
 	for _, r := range d.pd.registry {
 		d.view.PromiseStore(proto.CloneOf(r.Store), r.version)
 	}
 	d.view.SetLevel(d.pd.world.releases.level)
 	d.known = d.known[:0]
-	for _, s := range d.pd.promised {
-		d.know(s)
+	for _, s := range d.pd.records {
+		d.remember(s)
 	}
 }
 
-// know takes in a record.
-func (d *driver) know(s promise) {
+// remember adds a record to the driver's view.
+func (d *driver) remember(s shardRecord) {
 	i := int(s.Id) - 1
-	d.known = append(d.known[:i], append([]promise{s}, d.known[min(i+1, len(d.known)):]...)...)
+	d.known = append(d.known[:i], append([]shardRecord{s}, d.known[min(i+1, len(d.known)):]...)...)
 	d.view.PromiseShard(proto.CloneOf(s.Shard), d.pd.world.wallTime())
 }
 
 func (d *driver) leads() bool { return d == d.pd.newest() && !d.dead }
 
-// round decides by what the stores have told.
+// round acts on the stores' reports and schedules the next round.
 func (d *driver) round() {
 	if d.dead {
 		return
@@ -64,10 +63,10 @@ func (d *driver) round() {
 	if d.pd.moving && !d.idle {
 		d.move()
 	}
-	d.pd.world.after(orderEvery, d.round)
+	d.pd.world.after(reportEvery, d.round)
 }
 
-// decide writes what follows from what it believes.
+// decide writes the records that the view asks for.
 func (d *driver) decide() {
 	for _, next := range d.due() {
 		if !d.write(next) {
@@ -90,17 +89,17 @@ func (d *driver) due() []*metapb.Shard {
 	}
 	switch w := d.pd.world; {
 	case !d.pd.moving:
-	case !w.perilous():
-		return due // what moves must come back by itself
+	case !w.quorumLoss():
+		return due // moves must finish without a recovery
 	case !d.pd.settling && w.odds(0.005):
-		due = append(due, d.suspect(w.rng.IntN(w.shape.shards))...)
+		due = append(due, d.sealAtRandom(w.rng.IntN(w.shape.shards))...)
 	}
 	return append(due, d.view.Resolutions(d.pd.world.wallTime())...)
 }
 
-// suspect ends a generation for no reason. When that is done protects nothing
-// but availability (R18).
-func (d *driver) suspect(i int) []*metapb.Shard {
+// sealAtRandom seals a generation for no reason. The timing of a seal affects only
+// availability (R18).
+func (d *driver) sealAtRandom(i int) []*metapb.Shard {
 	if d.known[i].Generation == 0 || d.known[i].sealing() {
 		return nil
 	}
@@ -109,37 +108,35 @@ func (d *driver) suspect(i int) []*metapb.Shard {
 	return []*metapb.Shard{next}
 }
 
-// write puts a record in place of the one that the driver knows. It may die at
-// that, before or after it took effect; or only not hear whether it did. It
-// reports whether it knows what is promised now.
+// write replaces a record by compare-and-swap. The driver may crash before or after the write,
+// or miss the response. It reports whether the write is known to have succeeded.
 func (d *driver) write(next *metapb.Shard) bool {
 	w, was := d.pd.world, d.known[next.Id-1]
-	if w.perilous() && w.odds(0.03) {
+	if w.quorumLoss() && w.odds(0.03) {
 		if w.odds(0.5) {
 			d.pd.replace(next, was.revision)
 		}
-		w.say("placement driver %d dies at a write", d.number)
+		w.tracef("placement driver %d dies at a write", d.number)
 		d.dead = true
-		w.after(w.between(millisecond, 200*millisecond), d.pd.succeed)
+		w.after(w.between(millisecond, 200*millisecond), d.pd.ensureLeader)
 		return false
 	}
-	if !d.pd.replace(next, was.revision) || w.perilous() && w.odds(0.05) {
+	if !d.pd.replace(next, was.revision) || w.quorumLoss() && w.odds(0.05) {
 		d.read()
 		return false
 	}
-	d.know(promise{next, was.revision + 1})
+	d.remember(shardRecord{next, was.revision + 1})
 	return true
 }
 
-// succeed lets another driver lead if none does.
-func (p *pd) succeed() {
+// ensureLeader starts a new driver if the leader is dead.
+func (p *pd) ensureLeader() {
 	if p.newest().dead {
 		p.lead()
 	}
 }
 
-// failover lets another driver lead. The former one goes on for a while with
-// what it believes, and perhaps hears no store any more.
+// failover starts a new driver. The old one may run on for a while with a stale view.
 func (p *pd) failover() {
 	w, former := p.world, p.newest()
 	p.lead()
@@ -148,7 +145,7 @@ func (p *pd) failover() {
 		former.dead = true
 		return
 	case 1:
-		former.deaf = true
+		former.unreachable = true
 	case 2:
 		former.idle = true
 	}

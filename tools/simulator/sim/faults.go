@@ -7,50 +7,49 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// A plan of faults strikes at random. Unless the run is perilous it never takes
-// the log of more stores than every shard can spare, so that each must come back
-// by itself; all other faults may strike everybody at once.
+// Unless shape.quorumLoss is set, random faults destroy the logs of only a minority of each
+// shard, so no shard needs a recovery. All other faults may hit all stores at once.
 
-// plan lets faults strike until it is stopped.
-type plan struct {
+// injector injects random faults until it is stopped.
+type injector struct {
 	world   *World
 	stopped bool
 }
 
-func (w *World) startPlan() *plan {
-	p := &plan{world: w}
-	w.network.wild = true
+func (w *World) startInjector() *injector {
+	p := &injector{world: w}
+	w.network.faulty = true
 	p.next()
 	return p
 }
 
-func (p *plan) next() {
+func (p *injector) next() {
 	if p.stopped {
 		return
 	}
-	p.world.network.wild = true
-	p.strike()
+	p.world.network.faulty = true
+	p.inject()
 	p.world.after(p.world.between(40*millisecond, 250*millisecond), p.next)
 }
 
-func (p *plan) strike() {
+func (p *injector) inject() {
 	w := p.world
 	n := pick(w, w.nodes...)
 	switch x := w.rng.IntN(100); {
 	case x < 18:
 		p.crash(n)
 	case x < 26 && n.up():
-		n.fuse = 1 + w.rng.IntN(30)
+		n.crashAfterSends = 1 + w.rng.IntN(30)
 	case x < 32 && n.up():
-		n.fault = &mem.Fault{Err: errStaged, Applied: w.odds(0.5)}
+		n.fault = &mem.Fault{Err: errInjected, Applied: w.odds(0.5)}
 		n.faultAt = pick(w, mem.Commit, mem.Commit, mem.Commit, mem.Import, mem.DropSpace)
 	case x < 36:
 		for _, each := range w.nodes {
 			if w.odds(0.8) {
-				forgets := w.perilous() && w.odds(0.5)
+				losesLog := w.quorumLoss() && w.odds(0.5)
 				w.after(w.between(0, 30*millisecond), func() {
 					p.crash(each)
-					if forgets && !each.up() {
+					if losesLog && !each.up() {
 						each.machineCrash()
 					}
 				})
@@ -79,13 +78,13 @@ func (p *plan) strike() {
 	case w.shape.disk:
 		p.powerCut()
 	}
-	if w.perilous() && w.odds(0.1) {
+	if w.quorumLoss() && w.odds(0.1) {
 		w.pd.failover()
 	}
 	p.restartSome()
 }
 
-func (p *plan) crash(n *node) {
+func (p *injector) crash(n *node) {
 	if !n.up() || p.stopped {
 		return
 	}
@@ -97,8 +96,8 @@ func (p *plan) crash(n *node) {
 	p.world.after(down, n.start)
 }
 
-// stop tells a store to stop, and perhaps starts its machine anew.
-func (p *plan) stop(n *node) {
+// stop stops a store gracefully and sometimes reboots its machine.
+func (p *injector) stop(n *node) {
 	if !n.up() {
 		return
 	}
@@ -106,8 +105,8 @@ func (p *plan) stop(n *node) {
 	n.stop(w.pd.formed && w.odds(0.5), func() { w.after(w.between(5*millisecond, 300*millisecond), n.start) })
 }
 
-// powerCut takes the power of one machine, or of all.
-func (p *plan) powerCut() {
+// powerCut cuts the power of one machine or of all.
+func (p *injector) powerCut() {
 	w := p.world
 	struck := []*node{pick(w, w.nodes...)}
 	if w.odds(0.5) {
@@ -120,7 +119,7 @@ func (p *plan) powerCut() {
 }
 
 // restartSome brings back processes that died by themselves.
-func (p *plan) restartSome() {
+func (p *injector) restartSome() {
 	for _, n := range p.world.nodes {
 		if !n.up() && p.world.odds(0.5) {
 			n.start()
@@ -128,9 +127,9 @@ func (p *plan) restartSome() {
 	}
 }
 
-// loseLog takes a machine, or the segments alone.
-func (p *plan) loseLog(n *node) {
-	if !n.up() || !p.world.canSpare(n) && !p.world.perilous() {
+// loseLog crashes a machine or deletes only its Raft log.
+func (p *injector) loseLog(n *node) {
+	if !n.up() || !p.world.canLoseLog(n) && !p.world.quorumLoss() {
 		return
 	}
 	if p.world.odds(0.5) {
@@ -142,14 +141,14 @@ func (p *plan) loseLog(n *node) {
 	p.world.after(p.world.between(5*millisecond, 300*millisecond), n.start)
 }
 
-// canSpare reports whether every shard of the store keeps a majority of names
-// in every configuration that anybody holds, when the store loses its own.
-func (w *World) canSpare(n *node) bool {
+// canLoseLog reports whether every shard keeps a majority, in every configuration still in
+// use, if the store loses its log.
+func (w *World) canLoseLog(n *node) bool {
 	if !w.pd.formed {
 		return false
 	}
 	for _, each := range w.nodes {
-		if each.lost && w.isBack(each) {
+		if each.lost && w.hasRejoined(each) {
 			each.lost = false
 		}
 	}
@@ -171,17 +170,16 @@ func (w *World) canSpare(n *node) bool {
 // count in some configuration.
 func (w *World) mayHave(id ident.ShardID) (nodes []*node) {
 	for _, n := range w.nodes {
-		if w.belongs.mayHave(id, n.id) {
+		if w.membership.mayHave(id, n.id) {
 			nodes = append(nodes, n)
 		}
 	}
 	return nodes
 }
 
-// isBack reports whether every live member of every shard of the store has
-// applied the configuration with the store's new name: then the replacement is
-// finished.
-func (w *World) isBack(n *node) bool {
+// hasRejoined reports whether all members of the store's shards have applied the configuration
+// with its new replica IDs.
+func (w *World) hasRejoined(n *node) bool {
 	if !n.up() {
 		return false
 	}
@@ -190,7 +188,7 @@ func (w *World) isBack(n *node) bool {
 			continue
 		}
 		for _, m := range w.shape.members[own.Shard-1] {
-			if !w.nodes[m].agrees(own) {
+			if !w.nodes[m].hasVoter(own) {
 				return false
 			}
 		}
@@ -198,9 +196,9 @@ func (w *World) isBack(n *node) bool {
 	return true
 }
 
-// agrees reports whether the node's replica is in a settled configuration of
-// which the other's is a voter.
-func (n *node) agrees(other *pdpb.ReplicaReport) bool {
+// hasVoter reports whether the node's replica runs in a configuration of only voters that
+// includes other.
+func (n *node) hasVoter(other *pdpb.ReplicaReport) bool {
 	for _, r := range n.reports() {
 		if r.Shard != other.Shard {
 			continue
@@ -217,8 +215,8 @@ func (n *node) agrees(other *pdpb.ReplicaReport) bool {
 	return false
 }
 
-// partition cuts in one of three ways, for a while.
-func (p *plan) partition() {
+// partition starts one of three kinds of temporary partition.
+func (p *injector) partition() {
 	w := p.world
 	net := w.network
 	clear(net.cut)
@@ -242,12 +240,12 @@ func (p *plan) partition() {
 		}
 	}
 	w.mark('P')
-	w.say("partition %v", net.cut)
+	w.tracef("partition %v", net.cut)
 	w.after(w.between(50*millisecond, 900*millisecond), func() { clear(net.cut) })
 }
 
 // someLeader is a store that leads some shard, or any.
-func (p *plan) someLeader() *node {
+func (p *injector) someLeader() *node {
 	w := p.world
 	if w.odds(0.5) {
 		if n := w.leader(w.shardIDs()[w.rng.IntN(w.shape.shards)]); n != nil {

@@ -35,10 +35,10 @@ func (p *pd) planForeign() {
 	if w.seed%foreignEvery != 0 {
 		return
 	}
-	start := w.between(0, faultsTake/2)
+	start := w.between(0, faultDuration/2)
 	w.after(start, p.startForeign)
-	w.after(start+w.between(100*millisecond, faultsTake/2), func() {
-		w.say("the foreign placement driver stops")
+	w.after(start+w.between(100*millisecond, faultDuration/2), func() {
+		w.tracef("the foreign placement driver stops")
 		p.foreign = nil
 	})
 }
@@ -57,10 +57,10 @@ func (p *pd) startForeign() {
 		f.view.PromiseFounded()
 	}
 	p.foreign = f
-	w.say("a foreign placement driver starts: empty %v, older %v, share %v", empty, f.older, f.share)
+	w.tracef("a foreign placement driver starts: empty %v, older %v, share %v", empty, f.older, f.share)
 	for _, n := range w.nodes {
 		if n.stream != nil {
-			n.stream.breaks()
+			n.stream.disconnect()
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // releases decides which release each process runs. Half of the runs start at
 // the newest level. The others start at the first: every restart of a store or
-// driver may upgrade or downgrade it until the level is raised, whatever the plot.
+// driver may upgrade or downgrade it until the level is raised, in any scenario.
 type releases struct {
 	// rng is separate, so that releases do not change the faults of a seed.
 	rng   *rand.Rand
@@ -56,7 +56,7 @@ func (d *driver) raiseLevel() {
 			w.fail("the level is raised to %d while store %v supports only %d", due, n.id, n.newest)
 		}
 	}
-	w.say("the cluster is at level %d", due)
+	w.tracef("the cluster is at level %d", due)
 	w.releases.level = due
 	d.view.SetLevel(due)
 }
@@ -72,7 +72,7 @@ func (w *World) checkLevel(what string, l level.Level) {
 	}
 }
 
-// checkEntry holds an entry to the rules L2 and L5.
+// checkEntry checks rules L2 and L5.
 func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	w.checkLevel("an entry", h.Level)
 	needed := level.First
@@ -104,9 +104,9 @@ func twoReleases(w *World) {
 	for range 2 + w.rng.IntN(5) {
 		n := pick(w, w.nodes...)
 		n.crash()
-		w.pass(w.between(0, 50*millisecond))
+		w.advance(w.between(0, 50*millisecond))
 		n.start()
-		w.pass(w.between(0, 300*millisecond))
+		w.advance(w.between(0, 300*millisecond))
 	}
 	w.releases.finishing = true
 	for _, n := range w.nodes {
@@ -116,14 +116,14 @@ func twoReleases(w *World) {
 		}
 	}
 	w.pd.newest().dead = true
-	w.pd.succeed()
-	if !w.until(settlesIn, func() bool { return w.releases.level == level.Newest }) {
-		w.fail("the level is not raised %v after the upgrade", settlesIn)
+	w.pd.ensureLeader()
+	if !w.until(settleTimeout, func() bool { return w.releases.level == level.Newest }) {
+		w.fail("the level is not raised %v after the upgrade", settleTimeout)
 	}
 }
 
-// sequence is the part of a version that counts on from generation to generation.
-func (x *Witness) sequence(id ident.ShardID, version uint64) uint64 {
+// sequence is the part of a version that continues across generations.
+func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
 	base := version &^ (1<<48 - 1) // of a shard that was created at the first level
 	for b := range x.versionBases[id] {
 		if b <= version {

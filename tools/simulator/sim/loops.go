@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store"
 )
 
-// loop is one of a store's loops. Its body runs when its bell was rung, some
-// time after.
+// loop stands in for one of a store's goroutines. It runs with a random delay after a kick.
 type loop struct {
 	kind  loopKind
 	body  func() bool
@@ -23,28 +22,28 @@ const (
 	applierLoop
 	recorderLoop
 	readerLoop
-	keeperLoop
+	logSyncLoop
 	syncerLoop
 )
 
 func (n *node) makeLoops() {
 	n.loops = nil
-	for i := range n.hand.Workers() {
-		n.addLoop(workerLoop, func() bool { return n.hand.Work(i) })
-		n.addLoop(applierLoop, func() bool { return n.hand.Apply(i) })
+	for i := range n.stepper.Workers() {
+		n.addLoop(workerLoop, func() bool { return n.stepper.Work(i) })
+		n.addLoop(applierLoop, func() bool { return n.stepper.Apply(i) })
 	}
-	for i := range n.hand.Workers() {
-		n.addLoop(keeperLoop, func() bool { return n.hand.SyncLog(i) })
+	for i := range n.stepper.Workers() {
+		n.addLoop(logSyncLoop, func() bool { return n.stepper.SyncLog(i) })
 	}
-	n.addLoop(syncerLoop, n.hand.SyncIfRequested)
-	n.addLoop(recorderLoop, n.hand.Record)
-	n.addLoop(readerLoop, n.hand.Read)
+	n.addLoop(syncerLoop, n.stepper.SyncIfRequested)
+	n.addLoop(recorderLoop, n.stepper.Record)
+	n.addLoop(readerLoop, n.stepper.Read)
 }
 
 func (n *node) addLoop(kind loopKind, body func() bool) {
-	l, life := &loop{kind: kind, body: body}, n.life
+	l, incarnation := &loop{kind: kind, body: body}, n.incarnation
 	l.run = func() {
-		if n.life != life || !n.up() {
+		if n.incarnation != incarnation || !n.up() {
 			return
 		}
 		l.due = false
@@ -56,7 +55,7 @@ func (n *node) addLoop(kind loopKind, body func() bool) {
 	n.loops = append(n.loops, l)
 }
 
-// kick gives every loop of the node its turn soon.
+// kick schedules all loops of the node.
 func (n *node) kick() {
 	for _, l := range n.loops {
 		if l.due {
@@ -69,13 +68,13 @@ func (n *node) kick() {
 }
 
 func (s *shape) delay(kind loopKind) Time {
-	return [...]Time{s.workerDelay, s.applierDelay, s.recorderDelay, s.readerDelay, s.keeperDelay, s.keeperDelay}[kind]
+	return [...]Time{s.workerDelay, s.applierDelay, s.recorderDelay, s.readerDelay, s.syncDelay, s.syncDelay}[kind]
 }
 
 // stall keeps all loops of a kind from running for a while.
 func (n *node) stall(kind loopKind, d Time) {
 	n.world.mark('T', uint64(n.id), uint64(kind), uint64(d))
-	n.world.say("store %v: loops of kind %d stand still for %v", n.id, kind, d)
+	n.world.tracef("store %v: loops of kind %d stall for %v", n.id, kind, d)
 	for _, l := range n.loops {
 		if l.kind == kind {
 			l.stall = max(l.stall, n.world.now+d)
@@ -83,38 +82,38 @@ func (n *node) stall(kind loopKind, d Time) {
 	}
 }
 
-// stalled reports whether loops of a kind stand still.
+// stalled reports whether loops of a kind are paused.
 func (n *node) stalled(kind loopKind) bool {
 	return slices.ContainsFunc(n.loops, func(l *loop) bool { return l.kind == kind && l.stall > n.world.now })
 }
 
-func (n *node) tickLater(life int) {
+func (n *node) tickLater(incarnation int) {
 	w := n.world
 	w.after(tick+tick*n.drift()/100+n.slowTicks, func() {
-		if n.life != life || !n.up() {
+		if n.incarnation != incarnation || !n.up() {
 			return
 		}
-		if !n.deaf {
+		if !n.ticksPaused {
 			n.ticks++
-			n.hand.Tick()
+			n.stepper.Tick()
 			n.kick()
 		}
-		n.tickLater(life)
+		n.tickLater(incarnation)
 	})
 }
 
-func (n *node) syncLater(life int) {
+func (n *node) syncLater(incarnation int) {
 	if n.world.shape.sync == store.SyncNever {
 		return
 	}
 	n.world.after(n.world.between(20*millisecond, 200*millisecond), func() {
-		if n.life != life || !n.up() {
+		if n.incarnation != incarnation || !n.up() {
 			return
 		}
 		if !n.stalled(syncerLoop) {
-			n.hand.Sync()
+			n.stepper.Sync()
 			n.kick()
 		}
-		n.syncLater(life)
+		n.syncLater(incarnation)
 	})
 }

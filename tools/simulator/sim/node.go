@@ -21,89 +21,89 @@ import (
 
 const clusterID = ident.ClusterID(1)
 
-// node is a store's machine: what outlives its process, and the process.
+// node is a store's machine and its process.
 type node struct {
 	world *World
 	id    ident.StoreID
 
 	// Outlives the process.
-	engine *mem.Engine
-	dir    string // of the segments
-	osBoot int    // counts the machine's lives
-	places map[uint32]*place
-	rows   map[ident.ShardID]*localpb.Replica // the catalogue
-	leftAt map[ident.PeerID]Time              // when its replicas applied that they had left
-	names  map[ident.PeerID]bool              // of its replicas in the newest life
-	// promises is where the replicas stood in the last clean stop.
-	promises map[ident.PeerID]standing
+	engine     *mem.Engine
+	dir        string // of the segments
+	osBoot     int    // counts reboots
+	spaces     map[uint32]*progress
+	rows       map[ident.ShardID]*localpb.Replica // the catalog
+	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
+	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
+	// stoppedAt is the replicas' state at the last clean stop.
+	stoppedAt map[ident.PeerID]raftState
 
 	newest level.Level // of the release that it last started with
 
 	// The process; nil while it is down.
-	life  int
-	store *store.Store
-	hand  store.StepDriver
-	local *store.Local
-	files *segment.Dir
-	loops []*loop
+	incarnation int
+	store       *store.Store
+	stepper     store.StepDriver
+	local       *store.Local
+	files       *segment.Dir
+	loops       []*loop
 
-	ticks     int                   // of this life
-	resumed   map[ident.PeerID]bool // go on under their names
-	slowTicks Time                  // added to every tick
-	deaf      bool                  // its ticker stands still
-	skew      int64                 // ms by which its wall clock is ahead
-	fuse      int                   // messages until the process dies in the middle of a turn; 0: none
-	fault     *mem.Fault
-	faultAt   mem.Operation // where the fault strikes
-	struck    bool          // it did: the engine takes no more writes, and soon the store will see
-	carrying  int           // states that it sends
-	lost      bool          // it lost its log, and is not back under new names everywhere
-	mute      bool          // it reports to no placement driver
-	stream    *stream       // to one of them; nil: none
-	// blackouts are the losses of its machine's power.
-	blackouts []blackoutOf
+	ticks           int                   // since the last start
+	resumed         map[ident.PeerID]bool // replicas that kept their IDs over the restart
+	slowTicks       Time                  // added to every tick
+	ticksPaused     bool
+	skew            int64 // ms by which its wall clock is ahead
+	crashAfterSends int   // messages to send before a crash; 0: never
+	fault           *mem.Fault
+	faultAt         mem.Operation // the operation that fails
+	struck          bool          // the fault fired: the engine rejects writes
+	sending         int           // outgoing snapshots
+	lost            bool          // it lost its log and has not rejoined all shards
+	mute            bool          // it reports to no placement driver
+	stream          *stream       // to one of them; nil: none
+	// powerLosses lists the machine's power failures.
+	powerLosses []powerLoss
 }
 
-// death is the panic with which a process ends in the middle of an event.
-type death struct{ node *node }
+// crashSignal is the panic with which a process ends in the middle of an event.
+type crashSignal struct{ node *node }
 
-var errStaged = errors.New("a fault that the plan staged")
+var errInjected = errors.New("injected fault")
 
 func newNode(w *World, id int, dir string) *node {
 	return &node{
 		world: w, id: ident.StoreID(id), engine: mem.New(mem.Options{}),
-		dir: filepath.Join(dir, fmt.Sprint(id)), places: map[uint32]*place{},
+		dir: filepath.Join(dir, fmt.Sprint(id)), spaces: map[uint32]*progress{},
 		rows: map[ident.ShardID]*localpb.Replica{}, leftAt: map[ident.PeerID]Time{},
 	}
 }
 
 func (n *node) up() bool { return n.store != nil }
 
-// start begins a process life as the daemon does.
+// start starts the store as the daemon does.
 func (n *node) start() {
 	if n.up() || n.world.failure != "" {
 		return
 	}
-	n.life++
+	n.incarnation++
 	n.newest = n.world.releases.next()
 	if err := n.open(); err != nil {
 		n.world.fail("store %v does not start: %v", n.id, err)
 		return
 	}
-	n.hand = n.store.StepDriver()
-	n.world.mark('S', uint64(n.id), uint64(n.life))
-	n.world.say("store %v starts its life %d", n.id, n.life)
+	n.stepper = n.store.StepDriver()
+	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
+	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
 	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() {
-		n.world.fail("store %v kept its log and cannot go on with it: %v", n.id, u)
+		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, u)
 	}
 	n.world.pd.register(n)
 	n.world.pd.learn(n.store.Report())
-	n.keepsPromises()
-	n.takePlaces()
+	n.checkRestart()
+	n.loadProgress()
 	n.makeLoops()
 	n.kick()
-	n.tickLater(n.life)
-	n.syncLater(n.life)
+	n.tickLater(n.incarnation)
+	n.syncLater(n.incarnation)
 }
 
 func (n *node) open() error {
@@ -135,24 +135,25 @@ func (n *node) open() error {
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16),
 		Permit:    func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
-		Fault: n.faulted(n.life), PeerLevel: w.peerLevel,
+		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel,
 		Raft: shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
-		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.sleepAfter, Leases: w.shape.leases, Boottime: n.boottime,
+		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.quiesceAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	})
 	return err
 }
 
-// faulted ends the process. Unless the plan staged the cause it is a find.
-func (n *node) faulted(life int) func(error) {
+// faulted returns the store's fault handler, which crashes it. Only injected faults are
+// expected.
+func (n *node) faulted(incarnation int) func(error) {
 	return func(err error) {
-		if n.life != life || !n.up() {
+		if n.incarnation != incarnation || !n.up() {
 			return
 		}
-		if !errors.Is(err, errStaged) {
+		if !errors.Is(err, errInjected) {
 			n.world.fail("store %v stops: %v", n.id, err)
 		}
-		panic(death{n})
+		panic(crashSignal{n})
 	}
 }
 
@@ -166,26 +167,24 @@ func (n *node) inject(o mem.Operation) mem.Fault {
 	return f
 }
 
-// crash ends the process, and nothing else: batches that were committed and
-// frames that were published are there.
+// crash kills the process. Committed batches and published log frames survive.
 func (n *node) crash() {
 	if !n.up() {
 		return
 	}
 	n.world.mark('C', uint64(n.id))
-	n.world.say("store %v dies", n.id)
-	n.hand.Crash()
+	n.world.tracef("store %v dies", n.id)
+	n.stepper.Crash()
 	n.files.Close()
 	n.engine = n.engine.ProcessCrash()
-	n.store, n.local, n.files, n.loops, n.fuse, n.fault = nil, nil, nil, nil, 0, nil
-	n.carrying, n.struck = 0, false
+	n.store, n.local, n.files, n.loops, n.crashAfterSends, n.fault = nil, nil, nil, nil, 0, nil
+	n.sending, n.struck = 0, false
 	if n.world.odds(0.3) {
 		n.tear()
 	}
 }
 
-// tear leaves half a write behind the published length of the newest file that
-// was written to.
+// tear appends a torn write to the newest non-empty segment.
 func (n *node) tear() {
 	names, err := filepath.Glob(filepath.Join(n.dir, "*.segment"))
 	if err != nil {
@@ -202,31 +201,31 @@ func (n *node) tear() {
 			return
 		}
 		defer f.Close()
-		_, _ = f.WriteString("torn in the middle of a write") // a tail more or less does not matter
+		_, _ = f.WriteString("torn in the middle of a write") // best effort
 		return
 	}
 }
 
-// machineCrash ends the machine: memory is gone, and of the engine what was
-// not synced, in part. Without its log the store must not act for its shards.
+// machineCrash loses the Raft log and part of the engine's unsynced batches. Without its log
+// the store must not act for its shards.
 func (n *node) machineCrash() {
 	n.crash()
-	n.blackout()
+	n.notePowerLoss()
 	n.engine = n.engine.MachineCrash(n.world.rng.IntN(n.engine.Unsynced() + 1))
 	n.loseLog()
 	n.osBoot++
 }
 
-// loseLog takes the segments away, as logind does to a user who logs out.
+// loseLog deletes the segments, as logind does when a user logs out.
 func (n *node) loseLog() {
 	n.lost = true
-	n.world.say("store %v loses its log", n.id)
+	n.world.tracef("store %v loses its log", n.id)
 	if err := os.RemoveAll(n.dir); err != nil {
 		n.world.fail("remove %s: %v", n.dir, err)
 	}
 }
 
-// reports are what the store says of its replicas, nothing while it is down.
+// reports returns the store's replica reports, or nil while it is down.
 func (n *node) reports() []*pdpb.ReplicaReport {
 	if !n.up() {
 		return nil

@@ -9,31 +9,30 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// operation is one thing that a client wants, over all its attempts. Its
-// effect can be told from all others: a put's value holds its number, an
-// increment adds it, a delete asks for what it deletes.
+// operation is one client call with all its retries. Its effect is identifiable: a put writes
+// its number, an increment adds it, and a delete returns the deleted record.
 type operation struct {
-	number int
-	shard  ident.ShardID
-	kind   operationKind
-	key    string
-	guard  *kvpb.Condition
-	expect string // the value that guard demands; with guard only
-	fat    int    // bytes of padding in a put's value
-	ttl    uint64 // of a put, in ms; 0: none
+	number  int
+	shard   ident.ShardID
+	kind    operationKind
+	key     string
+	guard   *kvpb.Condition
+	expect  string // the value that guard demands; with guard only
+	padding int    // bytes of padding in a put's value
+	ttl     uint64 // of a put, in ms; 0: none
 
 	session *kvpb.Session // nil: it is sent once
 
 	began, ended Time
-	fate         fate
-	answer       *kvpb.Response    // with fate answered
-	floor        uint64            // what had been shown of the key when it began
-	lapsed       uint64            // what had been shown of it to have expired
+	outcome      outcome
+	answer       *kvpb.Response    // if answered
+	floor        uint64            // the key's newest observed sequence when it began
+	expired      uint64            // the newest sequence observed as expired by then
 	floors       map[string]floors // of a scan: of all keys of the shard
 	effect       uint64            // the sequence that it got, 0 for none
 
-	said     promised // what a store told the client, on its way or there
-	forgiven bool     // what was said was lost, as the guarantees allow
+	returned    sentResponse // the store's response, delivered or not
+	lossAllowed bool         // its result was lost in a way that the guarantees allow
 }
 
 type operationKind int
@@ -50,11 +49,11 @@ func (k operationKind) String() string {
 	return [...]string{"get", "put", "delete", "increment", "scan"}[k]
 }
 
-// fate is how an operation ended for its client.
-type fate int
+// outcome is how an operation ended for its client.
+type outcome int
 
 const (
-	underWay fate = iota
+	pending outcome = iota
 	answered
 	refused // surely no effect
 	unknown
@@ -67,8 +66,8 @@ func (o *operation) String() string {
 // value is what a put writes.
 func (o *operation) value() string {
 	v := "v" + strconv.Itoa(o.number)
-	if o.fat > 0 {
-		v = fmt.Sprintf("%s %0*d", v, o.fat, 0)
+	if o.padding > 0 {
+		v = fmt.Sprintf("%s %0*d", v, o.padding, 0)
 	}
 	return v
 }
@@ -85,13 +84,13 @@ func putNumber(value string) int {
 	return n
 }
 
-// request is what goes to a store.
+// request builds the request for a store.
 func (o *operation) request(generation uint32) *kvpb.Request {
 	r := &kvpb.Request{
 		Id: uint64(o.number), Session: o.session,
 		Target: &kvpb.Target{Shard: uint64(o.shard), Epoch: &metapb.Epoch{Generation: generation, Version: 1}},
 	}
-	if o.number%4 == 0 { // in a hurry: some deadlines pass in a queue
+	if o.number%4 == 0 { // short timeouts, so that some expire in a queue
 		r.TimeoutMs = uint32(1 + o.number/4%8)
 	}
 	key := []byte(o.key)
@@ -114,25 +113,25 @@ func (o *operation) request(generation uint32) *kvpb.Request {
 	return r
 }
 
-// seen is what an answer shows: a state of the key, and perhaps an effect.
-type seen struct {
+// observation is the state of a key that a response shows.
+type observation struct {
 	version uint64 // of the state that the operation found or made; 0: none known
 	value   string
 	absent  bool // it found no record
 	effect  bool // it made the state
 }
 
-// sight reads an answer.
-func (o *operation) sight() seen {
+// observed decodes the response.
+func (o *operation) observed() observation {
 	switch a := o.answer.Answer.(type) {
 	case *kvpb.Response_Get:
 		if !a.Get.Found {
-			return seen{absent: true}
+			return observation{absent: true}
 		}
-		return seen{version: a.Get.Version, value: string(a.Get.Value)}
+		return observation{version: a.Get.Version, value: string(a.Get.Value)}
 	case *kvpb.Response_Put:
 		if a.Put.Applied {
-			return seen{version: a.Put.Version, value: o.value(), effect: true}
+			return observation{version: a.Put.Version, value: o.value(), effect: true}
 		}
 		return found(a.Put.Previous)
 	case *kvpb.Response_Delete:
@@ -140,14 +139,14 @@ func (o *operation) sight() seen {
 		s.effect = a.Delete.Applied && a.Delete.Existed
 		return s
 	case *kvpb.Response_Increment:
-		return seen{version: a.Increment.Version, value: strconv.FormatInt(a.Increment.Value, 10), effect: true}
+		return observation{version: a.Increment.Version, value: strconv.FormatInt(a.Increment.Value, 10), effect: true}
 	}
-	return seen{}
+	return observation{}
 }
 
-func found(r *kvpb.Record) seen {
+func found(r *kvpb.Record) observation {
 	if r == nil {
-		return seen{absent: true}
+		return observation{absent: true}
 	}
-	return seen{version: r.Version, value: string(r.Value)}
+	return observation{version: r.Version, value: string(r.Value)}
 }

@@ -12,29 +12,27 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// pd is the placement driver's etcd, and who drives by it. What is decided is
-// the product's: each driver has a pd/cluster.View of its own, and writes what
-// follows from that if the record is still the one that it read. Nothing else
-// keeps two drivers apart when shards are formed anew; the stores of a shard
-// change under the leader's key besides (R23).
+// pd models etcd and the placement drivers. Each driver decides with its own real
+// pd/cluster.View and writes by compare-and-swap. Only that separates two drivers during a
+// recovery; changing the allowed stores also requires leadership (R23).
 type pd struct {
 	world *World
-	// promised are the records of shard i at i-1, each with its revision.
-	promised []promise
+	// records holds the record of shard i at i-1.
+	records  []shardRecord
 	registry []registered // in the order of versions
 	versions uint64       // of the registry
 	drivers  []*driver    // the newest last
 	terms    uint64
 	foreign  *foreignDriver // nil if none runs
 
-	shards map[ident.PeerID]ident.ShardID // whose name it is
+	shards map[ident.PeerID]ident.ShardID // by replica ID
 	formed bool                           // every member acts in the newest generation
-	// moving: drivers move replicas, and are replaced now and then. Settling:
-	// they finish what is under way.
+	// While moving, drivers move replicas and fail over at random. While settling, they only
+	// finish started moves.
 	moving, settling bool
 }
 
-type promise struct {
+type shardRecord struct {
 	*metapb.Shard
 	revision uint64
 }
@@ -52,13 +50,13 @@ func newPD(w *World) *pd {
 		for _, m := range members {
 			s.Stores = append(s.Stores, uint64(m+1))
 		}
-		p.promised = append(p.promised, promise{s, 1})
+		p.records = append(p.records, shardRecord{s, 1})
 	}
 	return p
 }
 
-// orderEvery is how often stores report to a driver.
-const orderEvery = 20 * millisecond
+// reportEvery is how often stores report to a driver.
+const reportEvery = 20 * millisecond
 
 func (p *pd) start() {
 	p.lead()
@@ -68,25 +66,25 @@ func (p *pd) start() {
 // newest is the driver that leads, unless it is dead and none has followed yet.
 func (p *pd) newest() *driver { return p.drivers[len(p.drivers)-1] }
 
-// watch looks, for the plots, how far the shards are, and has the stores report.
+// watch periodically updates formed and makes the stores report.
 func (p *pd) watch() {
-	p.formed = p.allAct()
+	p.formed = p.allActive()
 	if p.moving && !p.settling && p.world.odds(0.01) {
 		p.failover()
 	}
 	for _, n := range p.world.nodes {
 		n.report()
 	}
-	p.world.after(orderEvery, p.watch)
+	p.world.after(reportEvery, p.watch)
 }
 
-func (p *pd) allAct() bool {
+func (p *pd) allActive() bool {
 	for i, members := range p.world.shape.members {
-		if p.promised[i].Generation == 0 || p.sealing(ident.ShardID(i+1)) {
+		if p.records[i].Generation == 0 || p.sealing(ident.ShardID(i+1)) {
 			return false
 		}
 		for _, m := range members {
-			if !p.world.nodes[m].acts(p.promised[i].Shard) {
+			if !p.world.nodes[m].isActive(p.records[i].Shard) {
 				return false
 			}
 		}
@@ -94,8 +92,8 @@ func (p *pd) allAct() bool {
 	return true
 }
 
-// acts reports whether the node's replica acts in the promised generation.
-func (n *node) acts(s *metapb.Shard) bool {
+// isActive reports whether the node's replica is active in the record's generation.
+func (n *node) isActive(s *metapb.Shard) bool {
 	for _, r := range n.reports() {
 		if r.Shard == s.Id {
 			return r.State != pdpb.ReplicaState_REPLICA_STATE_RESERVED && r.State != pdpb.ReplicaState_REPLICA_STATE_SEALED &&
@@ -105,15 +103,17 @@ func (n *node) acts(s *metapb.Shard) bool {
 	return false
 }
 
-// generation is the newest promised one of a shard.
-func (p *pd) generation(id ident.ShardID) uint32 { return p.promised[id-1].Generation }
+// generation is a shard's generation in etcd.
+func (p *pd) generation(id ident.ShardID) uint32 { return p.records[id-1].Generation }
 
-func (p *pd) sealing(id ident.ShardID) bool { return p.promised[id-1].sealing() }
+func (p *pd) sealing(id ident.ShardID) bool { return p.records[id-1].sealing() }
 
-func (p promise) sealing() bool { return p.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING }
+func (p shardRecord) sealing() bool {
+	return p.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
+}
 
-// register takes in a new life of a store, through the driver that leads. One
-// that does not lead any more hears of it when it reads.
+// register registers a started store with the leading driver. Deposed drivers see it when they
+// reload.
 func (p *pd) register(n *node) {
 	p.versions++
 	r := registered{&metapb.Store{
@@ -126,29 +126,29 @@ func (p *pd) register(n *node) {
 	}
 }
 
-// lead begins the term of another driver. The one before may not know yet.
+// lead starts a new driver without telling the previous one.
 func (p *pd) lead() {
 	w := p.world
 	p.terms++
 	d := &driver{pd: p, number: p.terms, heard: map[ident.StoreID]bool{}, moves: map[ident.ShardID]*move{}}
 	d.view = cluster.New(clusterID, &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}, p.terms, w.wallTime())
-	d.view.SetTiming(drivenTiming)
+	d.view.SetTiming(driverTiming)
 	w.releases.install(d)
 	d.read()
 	d.view.PromiseFounded()
 	p.drivers = append(p.drivers, d)
 	w.mark('D', p.terms)
-	w.say("placement driver %d leads", d.number)
+	w.tracef("placement driver %d leads", d.number)
 	d.round()
 }
 
-// drivenTiming fits elections of 100 to 200 ms.
-var drivenTiming = cluster.Timing{
+// driverTiming fits elections of 100 to 200 ms.
+var driverTiming = cluster.Timing{
 	Disconnected: 200 * time.Millisecond,
 	Leaderless:   500 * time.Millisecond, Gone: 900 * time.Millisecond, Grace: 450 * time.Millisecond, Patience: 1200 * time.Millisecond,
 }
 
-// wallTime is virtual time as the view takes it.
+// wallTime converts virtual time for the view.
 func (w *World) wallTime() time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
 }
@@ -156,29 +156,29 @@ func (w *World) wallTime() time.Time {
 // replace writes a record if it is still the one at the revision.
 func (p *pd) replace(next *metapb.Shard, revision uint64) bool {
 	id := ident.ShardID(next.Id)
-	was := p.promised[id-1]
+	was := p.records[id-1]
 	if was.revision != revision {
 		return false
 	}
 	w := p.world
-	p.promised[id-1] = promise{proto.CloneOf(next), revision + 1}
+	p.records[id-1] = shardRecord{proto.CloneOf(next), revision + 1}
 	w.mark('F', next.Id, uint64(next.Generation), next.GetSeal().GetAttempt(), uint64(next.GetSeal().GetState()), uint64(len(next.Stores)))
-	w.say("promised: %v", next)
+	w.tracef("stored in etcd: %v", next)
 	switch {
 	case next.Generation > max(1, was.Generation):
-		w.reformed++
-		w.witness.reformed(id, next.Formation)
+		w.recovered++
+		w.checker.recovered(id, next.Formation)
 	case next.Generation == was.Generation:
-		p.parted(id, was.Stores, next.Stores)
+		p.checkDroppedStores(id, was.Stores, next.Stores)
 	}
 	return true
 }
 
-// parted looks at the stores that leave a shard while its generation lasts.
-func (p *pd) parted(id ident.ShardID, was, stores []uint64) {
+// checkDroppedStores checks the stores that leave a shard within a generation.
+func (p *pd) checkDroppedStores(id ident.ShardID, was, stores []uint64) {
 	for _, store := range was {
 		if !slices.Contains(stores, store) {
-			p.world.belongs.dropped(id, ident.StoreID(store))
+			p.world.membership.checkDropped(id, ident.StoreID(store))
 			p.world.departed++
 		}
 	}

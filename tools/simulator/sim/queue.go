@@ -9,8 +9,7 @@ const (
 	second           = 1000 * millisecond
 )
 
-// event is something that happens at a time; of two at the same time the one
-// that was planned first.
+// event is a scheduled action. Events with equal times run in scheduling order.
 type event struct {
 	at    Time
 	order uint64

@@ -10,35 +10,34 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Options say how to run.
+// Options configures a run.
 type Options struct {
 	// Dir holds the stores' segments: a directory in memory.
 	Dir string
-	// Trace, if not nil, hears everything.
+	// Trace, if not nil, receives a log of all events.
 	Trace io.Writer
-	// SecondOpinion is the real time that porcupine may take for each key; 0
-	// leaves it out.
-	SecondOpinion time.Duration
+	// PorcupineTimeout is porcupine's real time limit per key; 0 skips the check.
+	PorcupineTimeout time.Duration
 }
 
-// Result is what a run came to.
+// Result summarizes a run.
 type Result struct {
-	Seed    uint64
-	Plot    string
-	Failure string // "" if nothing was wrong
-	Hash    uint64 // equal for two runs of one seed
+	Seed     uint64
+	Scenario string
+	Failure  string // "" if nothing was wrong
+	Hash     uint64 // equal for two runs of one seed
 
 	Answered, Unknown, Refused int // operations
 	Effects, Crashes, Events   int
-	Snapshots, Failed          int  // installed, and sent in vain
-	Departed                   int  // stores that left a shard for good
-	Reformed                   int  // generations behind the first
-	Both                       int  // runs with both, in a sum
+	Snapshots, Failed          int  // snapshots installed and failed
+	Departed                   int  // stores dropped from a shard
+	Recovered                  int  // generations after the first
+	Both                       int  // in a sum: runs with moves and recoveries
 	Length                     Time // virtual
 	Undecided                  int  // keys for which porcupine ran out of time
 }
 
-// Run runs one seed. Two runs at a time would share Raft's dice.
+// Run runs one seed. Runs must not overlap: they would share Raft's random source.
 func Run(seed uint64, o Options) Result {
 	dir, err := os.MkdirTemp(o.Dir, fmt.Sprintf("seed-%d-", seed))
 	if err != nil {
@@ -46,29 +45,29 @@ func Run(seed uint64, o Options) Result {
 	}
 	defer os.RemoveAll(dir)
 	w := newWorld(seed, filepath.Clean(dir), o.Trace)
-	plot := w.plot()
-	w.happen(func() { w.play(plot) })
-	r := w.result(plot.name)
-	if w.failure == "" && o.SecondOpinion > 0 {
-		r.Undecided = w.secondOpinion(o.SecondOpinion)
+	scenario := w.scenario()
+	w.runEvent(func() { w.runPhases(scenario) })
+	r := w.result(scenario.name)
+	if w.failure == "" && o.PorcupineTimeout > 0 {
+		r.Undecided = w.checkWithPorcupine(o.PorcupineTimeout)
 		r.Failure = w.failure
 	}
 	w.stop()
 	return r
 }
 
-// Lengths of the acts.
+// Durations and timeouts of the phases.
 const (
-	formingTakes = 2 * second
-	faultsTake   = 2500 * millisecond
-	calmTakes    = 200 * millisecond
-	comeBackIn   = 2 * second
-	settlesIn    = 5 * second
-	comeAnewIn   = 6 * second // if shards may have to be formed anew, perhaps twice
+	formTimeout      = 2 * second
+	faultDuration    = 2500 * millisecond
+	healedDuration   = 200 * millisecond
+	availableTimeout = 2 * second
+	settleTimeout    = 5 * second
+	recoveryTimeout  = 6 * second // allows for two recoveries of a shard
 )
 
-// play goes through the acts.
-func (w *World) play(p plot) {
+// runPhases runs startup, the faults and the final checks.
+func (w *World) runPhases(p scenario) {
 	for _, n := range w.nodes {
 		n.start()
 	}
@@ -76,8 +75,8 @@ func (w *World) play(p plot) {
 	if p.begin != nil {
 		p.begin(w)
 	}
-	if !w.shape.early && !w.until(formingTakes, func() bool { return w.pd.formed }) {
-		w.fail("the shards are not formed after %v", formingTakes)
+	if !w.shape.early && !w.until(formTimeout, func() bool { return w.pd.formed }) {
+		w.fail("the shards are not formed after %v", formTimeout)
 	}
 	for _, c := range w.clients {
 		w.after(w.between(0, 20*millisecond), c.next)
@@ -86,85 +85,84 @@ func (w *World) play(p plot) {
 		p.act(w)
 	}
 	if p.chaos {
-		chaos := w.startPlan()
+		chaos := w.startInjector()
 		w.pd.planForeign()
-		w.pass(faultsTake)
+		w.advance(faultDuration)
 		chaos.stopped = true
 	}
-	w.calm()
+	w.healAndCheck()
 }
 
-// calm ends all faults. Every shard must come back, and all its replicas that
-// may act must catch up.
-func (w *World) calm() {
+// healAndCheck ends all faults. Every shard must become available, and its active replicas
+// must catch up.
+func (w *World) healAndCheck() {
 	w.network.heal()
-	comeBackIn := comeBackIn
-	if w.perilous() {
-		comeBackIn = comeAnewIn
+	availableTimeout := availableTimeout
+	if w.quorumLoss() {
+		availableTimeout = recoveryTimeout
 	}
 	for _, n := range w.nodes {
 		n.mute = false
-		n.fuse, n.fault, n.slowTicks, n.deaf = 0, nil, 0, false
+		n.crashAfterSends, n.fault, n.slowTicks, n.ticksPaused = 0, nil, 0, false
 		if n.struck {
 			n.crash()
 		}
 		n.start()
 	}
 	for _, c := range w.clients {
-		c.stubborn, c.keen = 0, false
+		c.pinnedStore, c.hotKey = 0, false
 	}
-	w.hushed, w.pd.settling = false, true
-	w.pass(calmTakes)
+	w.clientsPaused, w.pd.settling = false, true
+	w.advance(healedDuration)
 	for _, c := range w.clients {
 		c.stopped = true
 	}
-	if !w.until(comeBackIn, func() bool { return w.pd.formed }) {
-		w.fail("the shards are not formed %v after the last fault", comeBackIn)
+	if !w.until(availableTimeout, func() bool { return w.pd.formed }) {
+		w.fail("the shards are not formed %v after the last fault", availableTimeout)
 	}
 	if w.pd.moving {
-		limit := settlesIn
-		if w.perilous() {
-			limit += comeAnewIn
+		limit := settleTimeout
+		if w.quorumLoss() {
+			limit += recoveryTimeout
 		}
 		if !w.until(limit, func() bool { return w.pd.newest().unsettled() == "" }) {
 			w.fail("%s, %v after the last fault", w.pd.newest().unsettled(), limit)
 		}
 	}
 	for _, id := range w.shardIDs() {
-		w.mustWrite(id, comeBackIn)
+		w.mustWrite(id, availableTimeout)
 	}
-	if !w.until(comeBackIn, func() bool { return w.behind() == "" }) {
-		w.fail("%s, %v after the last fault", w.behind(), comeBackIn)
+	if !w.until(availableTimeout, func() bool { return w.behind() == "" }) {
+		w.fail("%s, %v after the last fault", w.behind(), availableTimeout)
 	}
-	if !w.until(comeBackIn, w.shardsAtLevel) {
-		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, comeBackIn)
+	if !w.until(availableTimeout, w.shardsAtLevel) {
+		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, availableTimeout)
 	}
-	w.witness.unclaimed()
+	w.checker.checkUnclaimed()
 }
 
-// mustWrite writes until somebody acknowledges it.
-func (w *World) mustWrite(id ident.ShardID, comeBackIn Time) {
+// mustWrite retries a write until it is acknowledged.
+func (w *World) mustWrite(id ident.ShardID, availableTimeout Time) {
 	c := newClient(w, 1000)
 	done := false
 	var try func()
 	try = func() {
 		c.do(&operation{shard: id, kind: put, key: fmt.Sprintf("%d/end", id)}, func(o *operation) {
-			if done = o.fate == answered; !done {
+			if done = o.outcome == answered; !done {
 				try()
 			}
 		})
 	}
 	try()
-	if !w.until(comeBackIn, func() bool { return done }) {
-		w.fail("shard %v takes no write within %v after the last fault", id, comeBackIn)
+	if !w.until(availableTimeout, func() bool { return done }) {
+		w.fail("shard %v takes no write within %v after the last fault", id, availableTimeout)
 	}
 }
 
-// behind names a replica that is not at the end of its shard's history, or that
-// is not a member under its name; "" if there is none.
+// behind describes a replica that has not caught up or rejoined, or returns "".
 func (w *World) behind() string {
 	for i, id := range w.shardIDs() {
-		end := uint64(len(w.witness.history(id).effects))
+		end := uint64(len(w.checker.history(id).effects))
 		for _, m := range w.shape.members[i] {
 			n := w.nodes[m]
 			if at := n.reached(id).sequence; at != end {
@@ -173,20 +171,20 @@ func (w *World) behind() string {
 		}
 	}
 	for _, n := range w.nodes {
-		if why := w.notBack(n); n.lost && why != "" {
+		if why := w.notRejoined(n); n.lost && why != "" {
 			return why
 		}
 	}
 	return ""
 }
 
-// notBack names a member of a shard that does not know the store's new name.
-func (w *World) notBack(n *node) string {
+// notRejoined describes a member that does not know the store's new replica ID, or returns "".
+func (w *World) notRejoined(n *node) string {
 	for _, own := range n.reports() {
 		id := ident.ShardID(own.Shard)
 		for _, m := range w.shape.members[id-1] {
-			if other := w.nodes[m]; !other.agrees(own) {
-				return fmt.Sprintf("store %v lost its log, and store %v does not know its new name for shard %v", n.id, other.id, id)
+			if other := w.nodes[m]; !other.hasVoter(own) {
+				return fmt.Sprintf("store %v lost its log, and store %v does not know its new replica ID for shard %v", n.id, other.id, id)
 			}
 		}
 	}
@@ -218,11 +216,11 @@ func (w *World) shardIDs() []ident.ShardID {
 	return ids
 }
 
-func (w *World) result(plot string) Result {
-	r := Result{Seed: w.seed, Plot: plot, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
-	r.Snapshots, r.Failed, r.Departed, r.Reformed = w.installed, w.sentInVain, w.departed, w.reformed
-	for _, o := range w.witness.operations {
-		switch o.fate {
+func (w *World) result(scenario string) Result {
+	r := Result{Seed: w.seed, Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
+	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
+	for _, o := range w.checker.operations {
+		switch o.outcome {
 		case answered:
 			r.Answered++
 		case refused:
@@ -232,15 +230,15 @@ func (w *World) result(plot string) Result {
 		}
 	}
 	for _, id := range w.shardIDs() {
-		r.Effects += len(w.witness.history(id).effects)
+		r.Effects += len(w.checker.history(id).effects)
 	}
 	for _, n := range w.nodes {
-		r.Crashes += max(0, n.life-1)
+		r.Crashes += max(0, n.incarnation-1)
 	}
 	return r
 }
 
-// stop lets go of what the last lives hold.
+// stop releases the resources of all stores.
 func (w *World) stop() {
 	for _, n := range w.nodes {
 		n.crash()

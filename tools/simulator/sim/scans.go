@@ -6,25 +6,25 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A scan shows all keys of a shard as they were at one place of its history.
+// A scan must show all keys of a shard at one point of its history.
 
-// floors is what has been shown of every key of a shard until now.
-func (x *Witness) floors(id ident.ShardID) map[string]floors {
+// floors returns the newest observed state of each key of a shard.
+func (x *Checker) floors(id ident.ShardID) map[string]floors {
 	all := map[string]floors{}
 	for name, k := range x.history(id).keys {
-		all[name] = floors{k.shown, k.lapsed}
+		all[name] = floors{k.shown, k.expired}
 	}
 	return all
 }
 
-type floors struct{ shown, lapsed uint64 }
+type floors struct{ shown, expired uint64 }
 
-// showsAll looks for the place of a scan: the first at which every key is as
-// shown, and none is older than what was shown of it before the scan began.
-func (x *Witness) showsAll(o *operation) {
+// checkScan looks for the first sequence at which every key matches the scan and none is older
+// than observed before the scan began.
+func (x *Checker) checkScan(o *operation) {
 	h := x.history(o.shard)
 	page := o.answer.GetScanPage()
-	shown := map[string]seen{}
+	shown := map[string]observation{}
 	last := ""
 	for i, r := range page.Records {
 		if i > 0 && (string(r.Key) > last) == (o.number%2 == 0) {
@@ -33,16 +33,16 @@ func (x *Witness) showsAll(o *operation) {
 		last = string(r.Key)
 		shown[last] = found(r)
 	}
-	for place := uint64(0); place <= uint64(len(h.effects)); place++ {
-		if x.isAt(o, h, place, shown, o.floors) {
+	for sequence := uint64(0); sequence <= uint64(len(h.effects)); sequence++ {
+		if x.isAt(o, h, sequence, shown, o.floors) {
 			for name, k := range h.keys {
-				at := k.before(place)
+				at := k.before(sequence)
 				k.shown = max(k.shown, at)
 				e := h.at(at)
 				if _, there := shown[name]; there {
-					x.lives(o, e, at, o.floors[name].lapsed)
+					x.checkNotExpired(o, e, at, o.floors[name].expired)
 				} else if e != nil && !e.deleted {
-					k.lapsed = max(k.lapsed, at)
+					k.expired = max(k.expired, at)
 				}
 			}
 			return
@@ -51,12 +51,11 @@ func (x *Witness) showsAll(o *operation) {
 	x.world.fail("%v shows %d records that the shard never had at one time, or no more when it began", o, len(shown))
 }
 
-// isAt reports whether at a place every key is as shown and not below its
-// floor.
-func (x *Witness) isAt(o *operation, h *history, place uint64, shown map[string]seen, all map[string]floors) bool {
+// isAt reports whether, at a sequence, every key matches and is not below its floor.
+func (x *Checker) isAt(o *operation, h *history, sequence uint64, shown map[string]observation, all map[string]floors) bool {
 	known := 0
 	for name, k := range h.keys {
-		at := k.before(place)
+		at := k.before(sequence)
 		e := h.at(at)
 		s, there := shown[name]
 		if there {
@@ -65,9 +64,9 @@ func (x *Witness) isAt(o *operation, h *history, place uint64, shown map[string]
 		switch {
 		case at < all[name].shown:
 			return false
-		case there != (e != nil && !e.deleted) && (there || !x.mayLapse(e)):
+		case there != (e != nil && !e.deleted) && (there || !x.mayHaveExpired(e)):
 			return false
-		case there && at == all[name].lapsed:
+		case there && at == all[name].expired:
 			return false
 		case there && (x.sequence(o.shard, s.version) != at || s.value != e.value):
 			return false
@@ -76,9 +75,9 @@ func (x *Witness) isAt(o *operation, h *history, place uint64, shown map[string]
 	return known == len(shown)
 }
 
-// before is the last change of the key up to a place, 0 if there is none.
-func (k *keyHistory) before(place uint64) uint64 {
-	n, exact := slices.BinarySearch(k.changes, place)
+// before returns the key's last change up to a sequence, or 0.
+func (k *keyHistory) before(sequence uint64) uint64 {
+	n, exact := slices.BinarySearch(k.changes, sequence)
 	if exact {
 		n++
 	}

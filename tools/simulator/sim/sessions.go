@@ -2,8 +2,7 @@ package sim
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// clientSession is what makes a client's writes take effect once, however often they
-// are sent. A client does one thing at a time.
+// clientSession makes retried writes take effect once. A client has one write in flight.
 type clientSession struct{ client, sequence uint64 }
 
 // stamp gives most writes the session of their client.
@@ -17,8 +16,8 @@ func (s *clientSession) stamp(w *World, o *operation) {
 	}
 }
 
-// patience is how long the client tries: longer if it may do so safely.
-func (o *operation) patience() Time {
+// retryTimeout is how long the client tries: longer if it may do so safely.
+func (o *operation) retryTimeout() Time {
 	if o.session != nil {
 		return 3 * deadline
 	}

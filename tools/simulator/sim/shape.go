@@ -2,7 +2,7 @@ package sim
 
 import "github.com/miruvor/miruvor/kvnode/store"
 
-// shape is what a run is like, drawn once from its seed.
+// shape holds the parameters of a run, drawn once from its seed.
 type shape struct {
 	stores, shards, workers, clients int
 	replicas                         int // of each shard
@@ -10,41 +10,40 @@ type shape struct {
 
 	// The network between stores while faults last.
 	loss, double float64
-	strayOdds    float64 // of a message that comes very late
+	lateOdds     float64 // of a message that comes very late
 	latency      Time    // at most
-	// How long a loop may wait for its turn.
+	// The longest scheduling delay of each loop.
 	workerDelay, applierDelay, recorderDelay, readerDelay Time
 
-	// fat runs write values so large that logs are truncated and segment files
-	// rotate often.
-	fat       bool
-	fileBytes int64
-	// retain bounds a store's logs in memory. In tiny runs it is so little that
-	// who misses a few writes needs a whole state.
-	retain int64
-	tiny   bool
-	// How states travel: in chunks of so many bytes, each so long at most.
+	// largeValues causes frequent log truncation and segment rotation.
+	largeValues bool
+	fileBytes   int64
+	// retain bounds a store's logs in memory. With tinyLog, a replica that misses a few writes
+	// needs a snapshot.
+	retain  int64
+	tinyLog bool
+	// The size and the longest delay of a snapshot chunk.
 	chunkBytes int
 	chunkDelay Time
-	// moves: replicas move between the stores, of which there are some to spare.
+	// moves adds spare stores and moves replicas between stores.
 	moves bool
 	// early lets the faults begin before the shards are formed.
 	early bool
 
-	// perilous lets faults take the logs of any number of stores.
-	perilous bool
+	// quorumLoss lets any number of stores lose their logs.
+	quorumLoss bool
 
-	disk        bool // the log lies on a disk
-	sync        store.SyncPolicy
-	keeperDelay Time
+	disk      bool // the Raft log is on disk
+	sync      store.SyncPolicy
+	syncDelay Time
 
-	leases bool // leaders serve reads under them
-	// sleepAfter is in ticks, below 0: never. Lazy clients let groups sleep.
-	sleepAfter int
-	lazy       bool
+	leases bool // leaders serve reads under leases
+	// quiesceAfter is in ticks; negative: never. Lazy clients pause, so that groups quiesce.
+	quiesceAfter int
+	lazy         bool
 }
 
-// tick is what a store's ticker aims at: elections take 100 to 200 ms.
+// tick is the nominal tick interval: elections take 100 to 200 ms.
 const tick = 10 * millisecond
 
 func drawShape(w *World) shape {
@@ -54,23 +53,23 @@ func drawShape(w *World) shape {
 		workers: 1 + w.rng.IntN(2),
 		clients: 3 + w.rng.IntN(6),
 
-		loss:      pick(w, 0, 0.01, 0.05),
-		double:    pick(w, 0, 0.02, 0.1),
-		strayOdds: pick(w, 0, 0.002, 0.01),
-		latency:   pick[Time](w, 1, 3, 10) * millisecond,
+		loss:     pick(w, 0, 0.01, 0.05),
+		double:   pick(w, 0, 0.02, 0.1),
+		lateOdds: pick(w, 0, 0.002, 0.01),
+		latency:  pick[Time](w, 1, 3, 10) * millisecond,
 
 		workerDelay:   pick(w, 100*microsecond, millisecond),
 		applierDelay:  pick(w, 100*microsecond, millisecond, 5*millisecond),
 		recorderDelay: pick(w, 200*microsecond, 2*millisecond),
 		readerDelay:   pick(w, 100*microsecond, 2*millisecond),
 
-		fat:       w.odds(0.1),
-		fileBytes: pick(w, 8<<10, 64<<10, int64(1<<20)),
-		early:     w.odds(0.2),
+		largeValues: w.odds(0.1),
+		fileBytes:   pick(w, 8<<10, 64<<10, int64(1<<20)),
+		early:       w.odds(0.2),
 	}
 	s.retain, s.chunkBytes = 1<<20, pick(w, 64, 512, 4<<10)
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
-	if s.tiny = w.odds(0.4); s.tiny {
+	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
 	}
 	s.replicas = 3
@@ -86,7 +85,7 @@ func drawShape(w *World) shape {
 	}
 	s.drawDurability(w)
 	s.leases = w.odds(0.4)
-	s.sleepAfter, s.lazy = pick(w, -1, 3, 20), w.odds(0.3)
-	s.drawPeril(w)
+	s.quiesceAfter, s.lazy = pick(w, -1, 3, 20), w.odds(0.3)
+	s.drawQuorumLoss(w)
 	return s
 }

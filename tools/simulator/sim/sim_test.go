@@ -13,8 +13,8 @@ import (
 // A few seeds belong to every test run; `make sim` runs more of them.
 func TestAFewSeeds(t *testing.T) {
 	for seed := uint64(1); seed <= 12; seed++ {
-		if r := Run(seed, Options{Dir: t.TempDir(), SecondOpinion: time.Second}); r.Failure != "" {
-			t.Fatalf("seed %d (%s): %s", seed, r.Plot, r.Failure)
+		if r := Run(seed, Options{Dir: t.TempDir(), PorcupineTimeout: time.Second}); r.Failure != "" {
+			t.Fatalf("seed %d (%s): %s", seed, r.Scenario, r.Failure)
 		}
 	}
 }
@@ -29,48 +29,47 @@ func TestTwoRunsOfASeedAreTheSame(t *testing.T) {
 	}
 }
 
-// told is a history of one key as a test tells it: each step is an operation
-// that took effect or was answered.
-type told struct {
+// fixture builds the history of one key by hand.
+type fixture struct {
 	w   *World
 	all []*operation
 }
 
-func newTold() *told {
+func newFixture() *fixture {
 	w := &World{}
 	w.shape.shards = 1
-	w.witness = newWitness(w)
-	return &told{w: w}
+	w.checker = newChecker(w)
+	return &fixture{w: w}
 }
 
 // begin begins an operation now.
-func (x *told) begin(kind operationKind) *operation {
+func (x *fixture) begin(kind operationKind) *operation {
 	x.w.now++
-	o := &operation{shard: theShard, kind: kind, key: "k", began: x.w.now}
-	x.w.witness.begins(o)
+	o := &operation{shard: targetShard, kind: kind, key: "k", began: x.w.now}
+	x.w.checker.noteBegin(o)
 	x.all = append(x.all, o)
 	return o
 }
 
 // applied gives an operation its effect, the next one of the shard.
-func (x *told) applied(o *operation) uint64 {
-	h := x.w.witness.history(theShard)
-	p := &place{shard: theShard, sequence: uint64(len(h.effects)) + 1}
+func (x *fixture) applied(o *operation) uint64 {
+	h := x.w.checker.history(targetShard)
+	p := &progress{shard: targetShard, sequence: uint64(len(h.effects)) + 1}
 	e := effect{key: "k", value: o.value(), deleted: o.kind == remove}
-	x.w.witness.attribute(h, p, &e, 0)
+	x.w.checker.attribute(h, p, &e, 0)
 	h.effects = append(h.effects, e)
 	h.key("k").changes = append(h.key("k").changes, p.sequence)
 	return p.sequence
 }
 
 // end ends an operation now.
-func (x *told) end(o *operation, f fate, answer *kvpb.Response) {
+func (x *fixture) end(o *operation, f outcome, answer *kvpb.Response) {
 	x.w.now++
-	o.ended, o.fate, o.answer = x.w.now, f, answer
-	x.w.witness.ends(o)
+	o.ended, o.outcome, o.answer = x.w.now, f, answer
+	x.w.checker.checkEnd(o)
 }
 
-func (x *told) put() uint64 {
+func (x *fixture) put() uint64 {
 	o := x.begin(put)
 	version := x.applied(o)
 	x.end(o, answered, putAnswer(version))
@@ -96,106 +95,105 @@ func scanAnswer(o *operation, version uint64) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 }
 
-// tale is a history and what the witness must find in it; "" if nothing is
-// wrong.
-type tale struct {
-	what string
-	tell func(x *told)
-	want string
+// checkerCase is a history and the expected failure, "" for none.
+type checkerCase struct {
+	what  string
+	build func(x *fixture)
+	want  string
 }
 
 // A checker that has never found anything proves nothing.
-func TestTheWitnessFindsWrongReads(t *testing.T) {
-	listen(t, []tale{
-		{"a read of the newest value", func(x *told) {
+func TestCheckerFindsWrongReads(t *testing.T) {
+	runCases(t, []checkerCase{
+		{"a read of the newest value", func(x *fixture) {
 			v := x.put()
 			x.end(x.begin(get), answered, getAnswer(x.all[0], v))
 		}, ""},
-		{"a read that overlaps a write may show either", func(x *told) {
+		{"a read that overlaps a write may show either", func(x *fixture) {
 			v := x.put()
 			g := x.begin(get)
 			x.put()
 			x.end(g, answered, getAnswer(x.all[0], v))
 		}, ""},
-		{"a read of an older value", func(x *told) {
+		{"a read of an older value", func(x *fixture) {
 			v := x.put()
 			x.put()
 			x.end(x.begin(get), answered, getAnswer(x.all[0], v))
 		}, "stale"},
-		{"a read that goes back behind another", func(x *told) {
+		{"a read that goes back behind another", func(x *fixture) {
 			v := x.put()
 			first := x.begin(put)
 			w := x.applied(first)
 			x.end(x.begin(get), answered, getAnswer(first, w))
 			x.end(x.begin(get), answered, getAnswer(x.all[0], v))
 		}, "stale"},
-		{"a key that has gone", func(x *told) {
+		{"a key that has gone", func(x *fixture) {
 			x.put()
 			x.end(x.begin(get), answered, getAnswer(nil, 0))
 		}, "stale"},
-		{"a value that nobody wrote", func(x *told) {
+		{"a value that no client wrote", func(x *fixture) {
 			v := x.put()
 			x.end(x.begin(get), answered, getAnswer(&operation{number: 99, kind: put}, v))
 		}, "the history has"},
-		{"a scan of the newest state", func(x *told) {
+		{"a scan of the newest state", func(x *fixture) {
 			x.put()
 			v := x.put()
 			x.end(x.begin(scan), answered, scanAnswer(x.all[1], v))
 		}, ""},
-		{"a scan of an older state", func(x *told) {
+		{"a scan of an older state", func(x *fixture) {
 			v := x.put()
 			x.put()
 			x.end(x.begin(scan), answered, scanAnswer(x.all[0], v))
 		}, "at one time"},
-		{"a scan that leaves a key out", func(x *told) {
+		{"a scan that leaves a key out", func(x *fixture) {
 			x.put()
 			x.end(x.begin(scan), answered, scanAnswer(nil, 0))
 		}, "at one time"},
 	})
 }
 
-func TestTheWitnessFindsWrongWrites(t *testing.T) {
-	listen(t, []tale{
-		{"a write that was lost", func(x *told) {
+func TestCheckerFindsWrongWrites(t *testing.T) {
+	runCases(t, []checkerCase{
+		{"a write that was lost", func(x *fixture) {
 			x.end(x.begin(put), answered, putAnswer(1))
 		}, "the history has"},
-		{"a write that took effect twice", func(x *told) {
+		{"a write that took effect twice", func(x *fixture) {
 			o := x.begin(put)
 			x.applied(o)
 			x.applied(o)
 		}, "twice"},
-		{"a refused write that took effect", func(x *told) {
+		{"a refused write that took effect", func(x *fixture) {
 			o := x.begin(put)
 			x.end(o, refused, nil)
 			x.applied(o)
 		}, "refused"},
-		{"a write acknowledged with another's effect", func(x *told) {
+		{"a write acknowledged with another's effect", func(x *fixture) {
 			o, other := x.begin(put), x.begin(put)
 			v := x.applied(other)
 			_ = o
 			x.end(o, answered, putAnswer(v))
 		}, "the history has"},
-		{"a delete that left the record", func(x *told) {
+		{"a delete that left the record", func(x *fixture) {
 			v := x.put()
 			previous := &kvpb.Record{Value: []byte(x.all[0].value()), Version: v}
 			x.end(x.begin(remove), answered, &kvpb.Response{Answer: &kvpb.Response_Delete{
 				Delete: &kvpb.DeleteResponse{Applied: true, Existed: true, Previous: previous},
 			}})
 		}, "still there"},
-		{"a delete by nobody", func(x *told) {
+		{"a delete without a request", func(x *fixture) {
 			x.put()
 			x.applied(&operation{kind: remove})
-			x.w.witness.unclaimed()
-		}, "by nobody"},
+			x.w.checker.checkUnclaimed()
+		}, "without a request"},
 	})
 }
 
-func listen(t *testing.T, tales []tale) {
+func runCases(t *testing.T, cases []checkerCase) {
 	t.Helper()
-	for _, c := range tales {
+	for _, c := range cases {
 		t.Run(c.what, func(t *testing.T) {
-			x := newTold()
-			c.tell(x)
+			x := newFixture()
+			c.build(x)
 			if c.want == "" && x.w.failure != "" || !strings.Contains(x.w.failure, c.want) {
 				t.Fatalf("found %q, want %q", x.w.failure, c.want)
 			}
@@ -204,28 +202,28 @@ func listen(t *testing.T, tales []tale) {
 }
 
 // Porcupine judges the same kind of history without a log.
-func TestTheSecondOpinionFindsAStaleRead(t *testing.T) {
-	x := newTold()
+func TestPorcupineFindsAStaleRead(t *testing.T) {
+	x := newFixture()
 	v := x.put()
 	x.put()
 	x.end(x.begin(get), answered, getAnswer(x.all[0], v))
 	x.w.failure = ""
-	x.w.secondOpinion(time.Second)
+	x.w.checkWithPorcupine(time.Second)
 	if !strings.Contains(x.w.failure, "porcupine") {
 		t.Fatalf("porcupine found %q", x.w.failure)
 	}
 }
 
 func TestTheModelOfAKey(t *testing.T) {
-	guarded := &operation{number: 7, kind: put, guard: &kvpb.Condition{}, expect: "v1", fate: answered, answer: putAnswer(4)}
+	guarded := &operation{number: 7, kind: put, guard: &kvpb.Condition{}, expect: "v1", outcome: answered, answer: putAnswer(4)}
 	for _, c := range []struct {
-		state string
-		fits  bool
-		after string
+		state   string
+		matches bool
+		after   string
 	}{{"v1", true, "v7"}, {"v2", false, "v2"}, {absent, false, absent}} {
-		fits, after := guarded.step(c.state)
-		if fits != c.fits || after != c.after {
-			t.Errorf("a put if the value is v1, on %q: %v, %q; want %v, %q", c.state, fits, after, c.fits, c.after)
+		matches, after := guarded.step(c.state)
+		if matches != c.matches || after != c.after {
+			t.Errorf("a put if the value is v1, on %q: %v, %q; want %v, %q", c.state, matches, after, c.matches, c.after)
 		}
 	}
 	if got := porcupine.CheckOperations(keyModel, nil); !got {

@@ -16,66 +16,68 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// carrier takes the states that a store sends through the network, chunk by
-// chunk. The source, the stage and all that becomes of it are the product's.
+// carrier sends a store's snapshots over the simulated network, chunk by chunk. Reading,
+// staging and installing use the real code.
 type carrier struct{ node *node }
 
-// carriedAtOnce is how many states a store sends at a time.
-const carriedAtOnce = 2
+// maxOutgoingSnapshots limits a store's concurrent outgoing snapshots.
+const maxOutgoingSnapshots = 2
 
 // Carry implements store.Carrier.
 func (c carrier) Carry(j *snapshot.Job) bool {
 	n := c.node
-	if n.carrying == carriedAtOnce {
+	if n.sending == maxOutgoingSnapshots {
 		return false
 	}
-	n.carrying++
+	n.sending++
 	w := n.world
-	s := &shipment{world: w, from: n, fromLife: n.life, to: w.nodes[j.To.Store()-1], job: j}
+	s := &snapshotStream{world: w, from: n, fromIncarnation: n.incarnation, to: w.nodes[j.To.Store()-1], job: j}
 	s.next(s.open)
 	return true
 }
 
-// shipment is a state on its way.
-type shipment struct {
-	world            *World
-	from, to         *node
-	fromLife, toLife int
-	job              *snapshot.Job
-	source           *snapshot.Source
-	reception        snapshot.Reception // nil once it ended
-	reported         bool
+// snapshotStream is a snapshot in flight.
+type snapshotStream struct {
+	world                          *World
+	from, to                       *node
+	fromIncarnation, toIncarnation int
+	job                            *snapshot.Job
+	source                         *snapshot.Source
+	reception                      snapshot.Reception // nil once it ended
+	reported                       bool
 }
 
 var (
-	errLost      = errors.New("the stream broke")
-	errImpatient = errors.New("no answer")
+	errLost       = errors.New("the stream broke")
+	errNoResponse = errors.New("no answer")
 )
 
-// Bounds of a shipment.
+// Timeouts of a snapshot stream.
 const (
-	breakTakes   = 50 * millisecond  // at most, until an end hears of a broken stream
-	answerWithin = 300 * millisecond // of a sender that has sent all
+	maxBreakDelay   = 50 * millisecond  // until each side notices a broken stream
+	responseTimeout = 300 * millisecond // after the last chunk
 )
 
-func (s *shipment) alive() bool { return s.from.up() && s.from.life == s.fromLife }
+func (s *snapshotStream) senderUp() bool {
+	return s.from.up() && s.from.incarnation == s.fromIncarnation
+}
 
-func (s *shipment) awaited() bool { return s.to.up() && s.to.life == s.toLife }
+func (s *snapshotStream) receiverUp() bool { return s.to.up() && s.to.incarnation == s.toIncarnation }
 
-// whole reports whether chunks get through.
-func (s *shipment) whole() bool {
+// connected reports whether chunks get through.
+func (s *snapshotStream) connected() bool {
 	cut := s.world.network.cut
 	return !cut[link{s.from.id, s.to.id}] && !cut[link{s.to.id, s.from.id}]
 }
 
-// next plans a step. Either end may die between two.
-func (s *shipment) next(step func()) {
+// next schedules a step. Either side may crash between steps.
+func (s *snapshotStream) next(step func()) {
 	w := s.world
 	w.after(w.between(50*microsecond, w.shape.chunkDelay), func() {
-		if w.network.wild && w.odds(0.01) {
+		if w.network.faulty && w.odds(0.01) {
 			pick(w, s.from, s.to).crash()
 		}
-		if !s.alive() || s.reception != nil && !s.awaited() || !s.whole() {
+		if !s.senderUp() || s.reception != nil && !s.receiverUp() || !s.connected() {
 			s.fail(errLost)
 			return
 		}
@@ -83,17 +85,17 @@ func (s *shipment) next(step func()) {
 	})
 }
 
-func (s *shipment) open() {
+func (s *snapshotStream) open() {
 	var err error
 	s.source, err = snapshot.Open(s.job.View, s.job.Header, s.world.shape.chunkBytes)
 	if err != nil {
 		s.fail(err)
 		return
 	}
-	s.next(s.greet)
+	s.next(s.sendHeader)
 }
 
-func (s *shipment) greet() {
+func (s *snapshotStream) sendHeader() {
 	if !s.to.up() {
 		s.fail(errLost)
 		return
@@ -104,12 +106,12 @@ func (s *shipment) greet() {
 		return
 	}
 	h := s.source.Header()
-	s.world.say("store %v sends shard %v at %d to store %v", s.from.id, h.Shard, h.Message.Snapshot.Metadata.Index, s.to.id)
-	s.reception, s.toLife = r, s.to.life
+	s.world.tracef("store %v sends shard %v at %d to store %v", s.from.id, h.Shard, h.Message.Snapshot.Metadata.Index, s.to.id)
+	s.reception, s.toIncarnation = r, s.to.incarnation
 	s.next(s.chunk)
 }
 
-func (s *shipment) chunk() {
+func (s *snapshotStream) chunk() {
 	c, err := s.source.Next()
 	if errors.Is(err, io.EOF) || s.cutShort() {
 		s.finish()
@@ -133,28 +135,28 @@ func (s *shipment) chunk() {
 	s.next(s.chunk)
 }
 
-// cutShort reports whether a part of the stream is missing, now and then.
-func (s *shipment) cutShort() bool { return s.world.network.wild && s.world.odds(0.01) }
+// cutShort decides at random to drop a part of the stream.
+func (s *snapshotStream) cutShort() bool { return s.world.network.faulty && s.world.odds(0.01) }
 
 // damage flips a bit now and then.
-func (s *shipment) damage(c *peerpb.SnapshotChunk) {
-	if w := s.world; w.network.wild && len(c.Pairs) > 0 && w.odds(0.005) {
+func (s *snapshotStream) damage(c *peerpb.SnapshotChunk) {
+	if w := s.world; w.network.faulty && len(c.Pairs) > 0 && w.odds(0.005) {
 		c.Pairs[w.rng.IntN(len(c.Pairs))] ^= 1 << w.rng.IntN(8)
 	}
 }
 
-// finish hands the whole state on. The answer may get lost.
-func (s *shipment) finish() {
+// finish passes the snapshot to the receiver. The response may be lost.
+func (s *snapshotStream) finish() {
 	r, w := s.reception, s.world
 	s.reception = nil
 	s.to.kick()
 	err := r.Finish(func(installed bool) {
 		if !installed {
-			w.after(w.between(50*microsecond, w.shape.latency), func() { s.report(errImpatient) })
+			w.after(w.between(50*microsecond, w.shape.latency), func() { s.report(errNoResponse) })
 			return
 		}
 		w.after(w.between(50*microsecond, w.shape.latency), func() {
-			if s.whole() {
+			if s.connected() {
 				s.report(nil)
 			}
 		})
@@ -165,25 +167,25 @@ func (s *shipment) finish() {
 	}
 	w.staged++
 	s.to.kick()
-	w.after(answerWithin, func() { s.report(errImpatient) })
+	w.after(responseTimeout, func() { s.report(errNoResponse) })
 }
 
-// fail ends a shipment that did not arrive. Each end hears of it in its time.
-func (s *shipment) fail(err error) {
+// fail aborts the stream. Each side notices after its own delay.
+func (s *snapshotStream) fail(err error) {
 	w := s.world
 	if r := s.reception; r != nil {
 		s.reception = nil
-		w.after(w.between(0, breakTakes), func() {
-			if s.awaited() {
+		w.after(w.between(0, maxBreakDelay), func() {
+			if s.receiverUp() {
 				r.Abort()
 			}
 		})
 	}
-	w.after(w.between(0, breakTakes), func() { s.report(err) })
+	w.after(w.between(0, maxBreakDelay), func() { s.report(err) })
 }
 
 // report tells the sender's store how it ended, once.
-func (s *shipment) report(err error) {
+func (s *snapshotStream) report(err error) {
 	if s.reported {
 		return
 	}
@@ -192,20 +194,20 @@ func (s *shipment) report(err error) {
 		s.source.Close()
 	}
 	if err != nil {
-		s.world.sentInVain++
+		s.world.failedSnapshots++
 	}
-	if s.alive() {
-		s.from.carrying--
+	if s.senderUp() {
+		s.from.sending--
 		s.job.End(err)
 		s.from.kick()
 	}
 }
 
-// replicaPrefix is how the keys of the catalogue begin.
+// replicaPrefix is the key prefix of the replica catalog.
 var replicaPrefix = []byte("replica/")
 
-// hear takes note of a row of the catalogue.
-func (b *heard) hear(key, value []byte) {
+// recordRow records a written catalog row.
+func (b *tappedBatch) recordRow(key, value []byte) {
 	if !bytes.HasPrefix(key, replicaPrefix) {
 		return
 	}
@@ -215,24 +217,24 @@ func (b *heard) hear(key, value []byte) {
 	}
 }
 
-// hearGone takes note of a row that is deleted.
-func (b *heard) hearGone(key []byte) {
+// recordDeletedRow records a deleted catalog row.
+func (b *tappedBatch) recordDeletedRow(key []byte) {
 	if bytes.HasPrefix(key, replicaPrefix) {
-		b.goneRows = append(b.goneRows, ident.ShardID(binary.BigEndian.Uint64(key[len(replicaPrefix):])))
+		b.deletedRows = append(b.deletedRows, ident.ShardID(binary.BigEndian.Uint64(key[len(replicaPrefix):])))
 	}
 }
 
-// switched checks a state that the catalogue names from now on: it must be
-// whole, and ahead of the one that it replaces.
-func (n *node) switched(row *localpb.Replica) {
+// checkInstalled checks an installed snapshot: it must be complete and newer than the state it
+// replaces.
+func (n *node) checkInstalled(row *localpb.Replica) {
 	w, id := n.world, ident.ShardID(row.Shard.Id)
-	if n.places[row.Space] != nil {
+	if n.spaces[row.Space] != nil {
 		return // the row changed, its space did not
 	}
 	space := engine.Space(row.Space)
 	state, conf, err := n.load(space)
 	if err != nil {
-		w.fail("store %v names a space for shard %v that is not whole: %v", n.id, id, err)
+		w.fail("store %v installs an incomplete snapshot of shard %v: %v", n.id, id, err)
 		return
 	}
 	was := n.reached(id)
@@ -240,26 +242,26 @@ func (n *node) switched(row *localpb.Replica) {
 		w.fail("store %v goes from %d of shard %v back to %d", n.id, was.index, id, state.Applied.Index)
 		return
 	}
-	w.witness.holds(n, id, space, state)
-	for s, p := range n.places {
+	w.checker.checkContents(n, id, space, state)
+	for s, p := range n.spaces {
 		if p.shard == id {
-			delete(n.places, s)
+			delete(n.spaces, s)
 		}
 	}
-	p := &place{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation}
+	p := &progress{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation}
 	if state.Generation > was.generation {
 		p.since = state.Applied.Index
 	}
-	n.places[row.Space] = p
-	w.belongs.applied(n, p, conf, state.Applied.Index)
+	n.spaces[row.Space] = p
+	w.membership.applied(n, p, conf, state.Applied.Index)
 	w.installed++
 	w.mark('N', uint64(n.id), uint64(id), state.Applied.Index)
-	w.say("store %v switches shard %v to %d of term %d, sequence %d", n.id, id, state.Applied.Index, state.Applied.Term, state.Sequence)
-	w.witness.stands(n, id, state)
+	w.tracef("store %v switches shard %v to %d of term %d, sequence %d", n.id, id, state.Applied.Index, state.Applied.Term, state.Sequence)
+	w.checker.checkState(n, id, state)
 }
 
-// holds checks that a space has exactly what history says at its sequence.
-func (x *Witness) holds(n *node, id ident.ShardID, space engine.Space, state shard.State) {
+// checkContents checks that a space has exactly what history says at its sequence.
+func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, state shard.State) {
 	h := x.historyIn(id, state.Generation)
 	if state.Sequence > uint64(len(h.effects)) {
 		x.world.fail("store %v installs shard %v at sequence %d, and its history ends at %d", n.id, id, state.Sequence, len(h.effects))
@@ -299,85 +301,84 @@ func (x *Witness) holds(n *node, id ident.ShardID, space engine.Space, state sha
 	}
 }
 
-// leftBehind takes a follower away until the shard's log has been cut, lets it
-// return, and disturbs what it gets then.
+// leftBehind keeps a follower away until the log is truncated, and injects a fault while it
+// catches up.
 func leftBehind(w *World) {
-	leader, followers := w.cast()
+	leader, followers := w.roles()
 	if leader == nil {
 		return
 	}
 	away := followers[0]
-	w.gather()
+	w.focusClients()
 	switch w.rng.IntN(3) {
 	case 0:
 		away.crash()
 	case 1:
 		w.network.isolate(away.id)
 	default:
-		if w.canSpare(away) {
+		if w.canLoseLog(away) {
 			away.machineCrash()
 		}
 	}
-	w.pass(w.between(200*millisecond, 600*millisecond))
+	w.advance(w.between(200*millisecond, 600*millisecond))
 	w.network.heal()
 	away.start()
-	w.disturb(leader, away)
-	w.pass(w.between(50*millisecond, 300*millisecond))
-	w.scatter()
+	w.disturbSnapshot(leader, away)
+	w.advance(w.between(50*millisecond, 300*millisecond))
+	w.spreadClients()
 }
 
-// disturb strikes at some step of what a follower gets.
-func (w *World) disturb(leader, away *node) {
+// disturbSnapshot crashes a store at a random step of a snapshot.
+func (w *World) disturbSnapshot(leader, away *node) {
 	const soon = 400 * millisecond
 	staged, installed := w.staged, w.installed
 	switch w.rng.IntN(5) {
 	case 0: // while chunks travel
-		w.pass(w.between(10*millisecond, 250*millisecond))
+		w.advance(w.between(10*millisecond, 250*millisecond))
 		away.crash()
 	case 1:
-		w.pass(w.between(10*millisecond, 250*millisecond))
+		w.advance(w.between(10*millisecond, 250*millisecond))
 		leader.crash()
 	case 2: // when raft has decided, and before the switch
 		away.stall(applierLoop, soon)
 		w.until(soon, func() bool { return w.staged > staged })
-		w.pass(w.between(0, 20*millisecond))
+		w.advance(w.between(0, 20*millisecond))
 		away.crash()
-	case 3: // right behind the switch
+	case 3: // right after the switch
 		w.until(soon, func() bool { return w.installed > installed })
-		w.pass(w.between(0, 4*millisecond))
+		w.advance(w.between(0, 4*millisecond))
 		away.crash()
 	case 4:
 		w.until(soon, func() bool { return w.installed > installed })
-		w.pass(w.between(0, 4*millisecond))
-		if away.up() && w.canSpare(away) {
+		w.advance(w.between(0, 4*millisecond))
+		if away.up() && w.canLoseLog(away) {
 			away.machineCrash()
 		}
 	}
-	w.pass(w.between(10*millisecond, 200*millisecond))
+	w.advance(w.between(10*millisecond, 200*millisecond))
 	away.start()
 	leader.start()
 }
 
-// chase keeps all clients writing while a follower that was left behind gets a
-// state slowly. It must come up with its leader all the same: what is written
-// meanwhile has to be there for it.
-func chase(w *World) {
-	leader, followers := w.cast()
+// snapshotUnderLoad sends a slow snapshot while all clients write. The follower must still
+// catch up, so the leader has to retain the new entries.
+func snapshotUnderLoad(w *World) {
+	leader, followers := w.roles()
 	if leader == nil {
 		return
 	}
 	away := followers[0]
-	w.gather()
+	w.focusClients()
 	w.network.isolate(away.id)
-	w.grows(200, second)
+	w.awaitWrites(200, second)
 	chunkBytes, chunkDelay := w.shape.chunkBytes, w.shape.chunkDelay
 	w.shape.chunkBytes, w.shape.chunkDelay = 16, 250*millisecond
 	w.network.heal()
-	h, before := w.witness.history(theShard), w.installed
-	if !w.until(5*second, func() bool { return uint64(len(h.effects)) <= away.reached(theShard).sequence+10 }) {
-		w.fail("store %v does not come up with shard %v while it is written to: it stands at %d of %d, after %d snapshots",
-			away.id, theShard, away.reached(theShard).sequence, len(h.effects), w.installed-before)
+	h, before := w.checker.history(targetShard), w.installed
+	if !w.until(5*second, func() bool { return uint64(len(h.effects)) <= away.reached(targetShard).sequence+10 }) {
+		w.fail("store %v does not catch up with shard %v while it is written to: it is at %d of %d, after %d snapshots",
+			away.id, targetShard, away.reached(targetShard).sequence, len(h.effects), w.installed-before)
 	}
 	w.shape.chunkBytes, w.shape.chunkDelay = chunkBytes, chunkDelay
-	w.scatter()
+	w.spreadClients()
 }

@@ -9,29 +9,26 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// stream is one of a store's to a driver. A store has one at a time, as the
-// product's client sees to. What comes on it comes in order, or it breaks; a
-// driver may still hear what was sent before, but the store hears nothing more
-// of a stream that it gave up. The next may lead to a driver that has been
-// replaced and does not know.
+// stream is a store's heartbeat stream to a driver. As in pd/client, a store has one at a
+// time, and messages arrive in order. After it breaks, the driver may still receive earlier
+// reports, but the store receives nothing. The next stream may reach a deposed driver.
 type stream struct {
-	node     *node
-	life     int
-	driver   *driver
-	identity *pdpb.RegisterRequest
-	session  cluster.Session
-	// asked: the store has said who it is; heeded: it has heard the answer, and
-	// tells what it has.
-	asked, heeded bool
-	broken        bool
+	node        *node
+	incarnation int
+	driver      *driver
+	identity    *pdpb.RegisterRequest
+	session     cluster.Session
+	// The store first sends its identity, and reports once that is accepted.
+	identitySent, accepted bool
+	broken                 bool
 	// When the last report and the last answer arrive.
 	report, answer Time
 }
 
-// report tells a driver what the store has, if one is to be found.
+// report sends the store's report if it can reach a driver.
 func (n *node) report() {
-	if s := n.stream; s != nil && (s.life != n.life || s.driver.dead || s.driver.deaf || n.mute) {
-		s.breaks()
+	if s := n.stream; s != nil && (s.incarnation != n.incarnation || s.driver.dead || s.driver.unreachable || n.mute) {
+		s.disconnect()
 	}
 	if !n.up() || n.mute {
 		return
@@ -49,7 +46,7 @@ func (n *node) openStream() {
 	if d == nil {
 		return
 	}
-	n.stream = &stream{node: n, life: n.life, driver: d, identity: n.identity()}
+	n.stream = &stream{node: n, incarnation: n.incarnation, driver: d, identity: n.identity()}
 }
 
 func (n *node) identity() *pdpb.RegisterRequest {
@@ -63,89 +60,89 @@ func (n *node) identity() *pdpb.RegisterRequest {
 // driverFor is the driver that a store finds, nil if none.
 func (p *pd) driverFor() *driver {
 	d := p.newest()
-	if w := p.world; !p.settling && (w.network.wild || p.moving) && w.odds(0.3) {
+	if w := p.world; !p.settling && (w.network.faulty || p.moving) && w.odds(0.3) {
 		d = p.drivers[len(p.drivers)-1-w.rng.IntN(min(3, len(p.drivers)))]
 	}
-	if d.dead || d.deaf {
+	if d.dead || d.unreachable {
 		return nil
 	}
 	return d
 }
 
-func (s *stream) breaks() {
+func (s *stream) disconnect() {
 	s.broken = true
 	if s.node.stream == s {
 		s.node.stream = nil
 	}
 }
 
-// fragile reports whether streams break and tarry.
+// fragile reports whether streams may break or be delayed.
 func (s *stream) fragile() bool {
 	w := s.node.world
-	return w.network.wild && !w.pd.settling
+	return w.network.faulty && !w.pd.settling
 }
 
-// send says who the store is, and when that was answered, what it has.
+// send sends the store's identity or, once that is accepted, its report.
 func (s *stream) send() {
 	w, d := s.node.world, s.driver
-	if !s.heeded {
-		s.introduce()
+	if !s.accepted {
+		s.sendIdentity()
 		return
 	}
 	report := &pdpb.StoreReport{Full: true, Replicas: s.node.store.Report()}
 	w.pd.learn(report.Replicas)
 	for _, r := range report.Replicas {
-		s.node.names[ident.PeerID(r.Peer)] = true
+		s.node.replicaIDs[ident.PeerID(r.Peer)] = true
 	}
 	s.report = max(s.report, w.now+w.between(50*microsecond, w.shape.latency))
 	w.after(s.report-w.now, func() {
 		if !d.dead {
-			d.hear(s, report)
+			d.handleReport(s, report)
 		}
 	})
 	if s.fragile() && w.odds(0.05) {
-		s.breaks()
+		s.disconnect()
 	}
 }
 
-func (s *stream) introduce() {
-	if s.asked {
+func (s *stream) sendIdentity() {
+	if s.identitySent {
 		return
 	}
-	s.asked = true
+	s.identitySent = true
 	w, d := s.node.world, s.driver
 	w.after(w.between(50*microsecond, w.shape.latency), func() {
 		if !d.dead {
-			d.meet(s)
+			d.handleConnect(s)
 		}
 	})
 }
 
-// meet takes in who a store is, and tells it the term.
-func (d *driver) meet(s *stream) {
+// handleConnect accepts a store's identity and replies with the term.
+func (d *driver) handleConnect(s *stream) {
 	session, err := d.view.Connect(s.identity)
 	if err != nil {
-		if d.leads() && s.life == s.node.life {
+		if d.leads() && s.incarnation == s.node.incarnation {
 			d.pd.world.fail("placement driver %d does not know store %v: %v", d.number, s.node.id, err)
 		}
-		s.breaks()
+		s.disconnect()
 		return
 	}
 	s.session = session
 	s.reply(&pdpb.Orders{Term: d.number})
 }
 
-// hear takes in a report, and answers it.
-func (d *driver) hear(s *stream, report *pdpb.StoreReport) {
+// handleReport passes a report to the view and replies with instructions.
+func (d *driver) handleReport(s *stream, report *pdpb.StoreReport) {
 	if err := d.view.Hear(s.session, report, d.pd.world.wallTime()); err != nil {
-		s.breaks() // a later stream or life speaks for the store
+		s.disconnect() // a newer stream has replaced this one
 		return
 	}
 	d.heard[s.node.id] = true
 	s.reply(&pdpb.Orders{Term: d.number, Orders: d.view.Orders(s.session), Level: uint32(d.view.Level())})
 }
 
-// reply sends the orders, and perhaps a copy that loses its way for a while.
+// reply sends instructions, and sometimes a delayed duplicate.
 func (s *stream) reply(o *pdpb.Orders) {
 	w := s.node.world
 	o = proto.CloneOf(o)
@@ -155,7 +152,7 @@ func (s *stream) reply(o *pdpb.Orders) {
 			delay = w.between(10*millisecond, 1500*millisecond)
 		}
 		if w.odds(0.02) {
-			w.after(w.between(10*millisecond, 1500*millisecond), func() { s.node.obey(s.life, o) })
+			w.after(w.between(10*millisecond, 1500*millisecond), func() { s.node.execute(s.incarnation, o) })
 		}
 	}
 	s.answer = max(s.answer, w.now+delay)
@@ -163,17 +160,17 @@ func (s *stream) reply(o *pdpb.Orders) {
 		if s.broken {
 			return
 		}
-		s.node.obey(s.life, o)
-		if !s.heeded && s.node.life == s.life && s.node.up() {
-			s.heeded = true
+		s.node.execute(s.incarnation, o)
+		if !s.accepted && s.node.incarnation == s.incarnation && s.node.up() {
+			s.accepted = true
 			s.send()
 		}
 	})
 }
 
-// obey has a life of the store carry out orders.
-func (n *node) obey(life int, o *pdpb.Orders) {
-	if !n.up() || n.life != life || !n.store.AcceptsTerm(o.Term) {
+// execute passes instructions to the store unless it has restarted.
+func (n *node) execute(incarnation int, o *pdpb.Orders) {
+	if !n.up() || n.incarnation != incarnation || !n.store.AcceptsTerm(o.Term) {
 		return
 	}
 	n.store.NoteClusterLevel(level.Of(o.Level))

@@ -9,23 +9,22 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// tap is a store's engine, with the witness listening: it learns of every
-// batch that reached the engine, as if it read the disk.
+// tap wraps a store's engine and shows every committed batch to the checker.
 type tap struct {
 	*mem.Engine
 	node *node
 }
 
-// place is how far a space has come.
-type place struct {
+// progress is the applied state of an engine space.
+type progress struct {
 	shard    ident.ShardID // 0: not yet known
 	sequence uint64
 	index    uint64
-	durable  uint64 // the sequence that outlives the machine
+	durable  uint64 // the last synced sequence
 
 	conf, durableConf shard.Configuration
 	generation        uint32
-	since             uint64 // index at which it began its generation with the state of another
+	since             uint64 // index of the snapshot that began its generation
 }
 
 // touched is what a batch does to one space.
@@ -40,31 +39,31 @@ type effect struct {
 	deleted    bool
 	expiry     uint64     // of the record, 0 for none
 	operation  *operation // whose it is; nil for a delete not yet claimed
-	reaped     bool       // or may have been: nobody has to claim it
+	reaped     bool       // possibly removed by expiry, so it needs no operation
 }
 
 // NewBatch returns a batch that remembers what is written to shards.
-func (t tap) NewBatch() engine.Batch { return &heard{Batch: t.Engine.NewBatch()} }
+func (t tap) NewBatch() engine.Batch { return &tappedBatch{Batch: t.Engine.NewBatch()} }
 
-// Commit tells the witness what became visible, before anybody is answered.
+// Commit reports the batch to the checker before any client gets a response.
 func (t tap) Commit(b engine.Batch, sync bool) error {
-	h := b.(*heard)
+	h := b.(*tappedBatch)
 	staged := t.node.fault
 	err := t.Engine.Commit(h.Batch, sync)
 	if err == nil || staged != nil && t.node.fault == nil && staged.Applied {
 		for _, row := range h.rows {
-			t.node.hearRow(ident.ShardID(row.Shard.Id), row)
+			t.node.noteRow(ident.ShardID(row.Shard.Id), row)
 			t.node.world.pd.shards[ident.PeerID(row.Peer)] = ident.ShardID(row.Shard.Id)
 		}
-		for _, id := range h.goneRows {
-			t.node.hearRow(id, nil)
+		for _, id := range h.deletedRows {
+			t.node.noteRow(id, nil)
 		}
 		for i := range h.touched {
-			t.node.world.witness.committed(t.node, &h.touched[i])
+			t.node.world.checker.committed(t.node, &h.touched[i])
 		}
 		for _, row := range h.rows {
 			if row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING {
-				t.node.switched(row)
+				t.node.checkInstalled(row)
 			}
 		}
 		if sync {
@@ -74,44 +73,44 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 	return err
 }
 
-// heard is a batch that is listened to.
-type heard struct {
+// tappedBatch is a batch that records its writes.
+type tappedBatch struct {
 	engine.Batch
 	touched []touched
-	rows    []*localpb.Replica // of the catalogue
-	// goneRows are shards that the catalogue names no more.
-	goneRows []ident.ShardID
+	rows    []*localpb.Replica // of the catalog
+	// deletedRows lists the shards deleted from the catalog.
+	deletedRows []ident.ShardID
 }
 
-// dataPrefix is how the engine's keys of user keys begin.
+// dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
-func (b *heard) Put(s engine.Space, key, value []byte) {
+func (b *tappedBatch) Put(s engine.Space, key, value []byte) {
 	b.Batch.Put(s, key, value)
 	if s == engine.Local {
-		b.hear(key, value)
+		b.recordRow(key, value)
 	}
 	if t := b.touch(s); t != nil && key[0] == dataPrefix {
 		t.effects = append(t.effects, effect{key: string(shard.UserKey(key)), value: string(value)})
 	}
 }
 
-func (b *heard) Delete(s engine.Space, key []byte) {
+func (b *tappedBatch) Delete(s engine.Space, key []byte) {
 	b.Batch.Delete(s, key)
 	if s == engine.Local {
-		b.hearGone(key)
+		b.recordDeletedRow(key)
 	}
 	if t := b.touch(s); t != nil && key[0] == dataPrefix {
 		t.effects = append(t.effects, effect{key: string(shard.UserKey(key)), deleted: true})
 	}
 }
 
-func (b *heard) Reset() {
+func (b *tappedBatch) Reset() {
 	b.Batch.Reset()
-	b.touched, b.rows, b.goneRows = b.touched[:0], nil, nil
+	b.touched, b.rows, b.deletedRows = b.touched[:0], nil, nil
 }
 
-func (b *heard) touch(s engine.Space) *touched {
+func (b *tappedBatch) touch(s engine.Space) *touched {
 	if s == engine.Local {
 		return nil
 	}
@@ -124,7 +123,7 @@ func (b *heard) touch(s engine.Space) *touched {
 	return &b.touched[len(b.touched)-1]
 }
 
-// load reads what a space says of itself.
+// load reads the state and configuration stored in a space.
 func (n *node) load(s engine.Space) (shard.State, shard.Configuration, error) {
 	view, err := n.engine.View(s)
 	if err != nil {
@@ -134,39 +133,39 @@ func (n *node) load(s engine.Space) (shard.State, shard.Configuration, error) {
 	return shard.Load(view)
 }
 
-// takePlaces looks where a new life begins.
-func (n *node) takePlaces() {
-	clear(n.places)
+// loadProgress reads the applied state of all spaces after a start.
+func (n *node) loadProgress() {
+	clear(n.spaces)
 	for _, s := range n.engine.Spaces() {
 		if s == engine.Local {
 			continue
 		}
 		state, conf, err := n.load(s)
 		if err != nil {
-			continue // made, and nothing in it yet
+			continue // created but still empty
 		}
 		id := n.shardIn(s)
 		if id == 0 {
-			continue // no row names it
+			continue // not in the catalog
 		}
-		n.places[uint32(s)] = &place{
+		n.spaces[uint32(s)] = &progress{
 			shard: id, sequence: state.Sequence, index: state.Applied.Index, durable: state.Sequence, conf: conf, durableConf: conf, generation: state.Generation,
 		}
-		n.world.witness.stands(n, id, state)
+		n.world.checker.checkState(n, id, state)
 	}
 }
 
-// reached is how far the node's state of a shard has come.
-func (n *node) reached(id ident.ShardID) *place {
-	for _, p := range n.places {
+// reached returns the node's applied state of a shard.
+func (n *node) reached(id ident.ShardID) *progress {
+	for _, p := range n.spaces {
 		if p.shard == id {
 			return p
 		}
 	}
-	return &place{}
+	return &progress{}
 }
 
-// learn takes note of the names that a new life gave its replicas.
+// learn records the shard of each reported replica ID.
 func (p *pd) learn(reports []*pdpb.ReplicaReport) {
 	for _, r := range reports {
 		p.shards[ident.PeerID(r.Peer)] = ident.ShardID(r.Shard)

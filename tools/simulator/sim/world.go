@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 )
 
-// World is one run: its time, its chance, and everything that lives in it.
+// World is one run: virtual time, the random source, the cluster and its clients.
 type World struct {
 	seed uint64
 	rng  *rand.Rand
@@ -17,20 +17,20 @@ type World struct {
 	events  queue
 	planned uint64 // events so far
 
-	shape   shape
-	nodes   []*node // store n at n-1
-	network *network
-	clients []*client
-	hushed  bool // the clients pause
-	pd      *pd
-	witness *Witness
-	belongs *belonging
+	shape         shape
+	nodes         []*node // store n at n-1
+	network       *network
+	clients       []*client
+	clientsPaused bool // the clients pause
+	pd            *pd
+	checker       *Checker
+	membership    *membership
 
 	releases releases
 
-	staged, installed, sentInVain int // snapshots
-	departed                      int // stores that left a shard for good
-	reformed                      int // generations behind the first
+	staged, installed, failedSnapshots int // snapshots
+	departed                           int // stores dropped from a shard
+	recovered                          int // generations after the first
 
 	sessions            uint64 // that clients have
 	leastSkew, mostSkew int64  // of any clock, ever
@@ -47,11 +47,11 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d697275766f72)),
 		trace: trace, hash: fnvOffset, releases: newReleases(seed),
 	}
-	crand.Reader = chance{rand.New(rand.NewPCG(seed, 0x72616674))}
+	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 0x72616674))}
 	w.shape = drawShape(w)
 	w.network = newNetwork(w)
-	w.witness = newWitness(w)
-	w.belongs = newBelonging(w)
+	w.checker = newChecker(w)
+	w.membership = newMembership(w)
 	w.pd = newPD(w)
 	for id := 1; id <= w.shape.stores; id++ {
 		w.nodes = append(w.nodes, newNode(w, id, dir))
@@ -63,24 +63,24 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	return w
 }
 
-// chance is Raft's randomness (P-18).
-type chance struct{ rng *rand.Rand }
+// seededReader is Raft's randomness (P-18).
+type seededReader struct{ rng *rand.Rand }
 
-func (c chance) Read(p []byte) (int, error) {
+func (c seededReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = byte(c.rng.Uint32())
 	}
 	return len(p), nil
 }
 
-// after plans an event.
+// after schedules an event.
 func (w *World) after(d Time, do func()) {
 	w.planned++
 	w.events.push(event{at: w.now + max(d, 0), order: w.planned, do: do})
 }
 
-// until lets time pass until holds reports true, and reports whether it did
-// before the limit. A nil holds means the whole time.
+// until runs events until holds is true or the limit has passed, and reports whether it became
+// true. A nil holds runs to the limit.
 func (w *World) until(limit Time, holds func() bool) bool {
 	end := w.now + limit
 	for w.failure == "" {
@@ -94,21 +94,20 @@ func (w *World) until(limit Time, holds func() bool) bool {
 		e := w.events.pop()
 		w.now = e.at
 		w.steps++
-		w.happen(e.do)
+		w.runEvent(e.do)
 	}
 	return false
 }
 
-// pass lets time pass.
-func (w *World) pass(d Time) { w.until(d, nil) }
+// advance runs the events of the next d.
+func (w *World) advance(d Time) { w.until(d, nil) }
 
-// happen runs an event. A process may die in the middle of it; any other panic
-// is a find.
-func (w *World) happen(do func()) {
+// runEvent runs an event. A crashSignal crashes its store; any other panic fails the run.
+func (w *World) runEvent(do func()) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case death:
+		case crashSignal:
 			r.node.crash()
 		default:
 			w.fail("panic: %v\n%s", r, debug.Stack())
@@ -117,11 +116,11 @@ func (w *World) happen(do func()) {
 	do()
 }
 
-// fail ends the run; the first find counts.
+// fail ends the run. Only the first failure is kept.
 func (w *World) fail(format string, args ...any) {
 	if w.failure == "" {
 		w.failure = fmt.Sprintf("at %v: ", w.now) + fmt.Sprintf(format, args...)
-		w.say("FAILURE %s", w.failure)
+		w.tracef("FAILURE %s", w.failure)
 	}
 }
 
@@ -146,8 +145,8 @@ func hashBytes(b []byte) uint64 {
 	return h
 }
 
-// say adds a line to the trace for people.
-func (w *World) say(format string, args ...any) {
+// tracef adds a line to the trace.
+func (w *World) tracef(format string, args ...any) {
 	if w.trace != nil {
 		fmt.Fprintf(w.trace, "%10v  ", w.now)
 		fmt.Fprintf(w.trace, format+"\n", args...)
@@ -157,7 +156,7 @@ func (w *World) say(format string, args ...any) {
 // String writes milliseconds.
 func (t Time) String() string { return fmt.Sprintf("%d.%03d ms", t/millisecond, t%millisecond) }
 
-// Dice.
+// Random choices.
 
 func (w *World) odds(p float64) bool { return p > 0 && w.rng.Float64() < p }
 

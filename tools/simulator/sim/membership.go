@@ -13,13 +13,13 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// belonging holds everybody to who is a member where. Nothing that it finds
-// need have lost a write yet; but some crash would do the rest (R7a, R23).
-type belonging struct {
+// membership checks the membership rules (R7a, R23). A violation may not have lost a write
+// yet, but a crash could turn it into a loss.
+type membership struct {
 	world *World
-	// newest is each shard's newest configuration that anybody has applied.
+	// newest is each shard's newest configuration that any replica has applied.
 	newest map[ident.ShardID]confOf
-	// left are the names that were members once, and are not any more.
+	// left holds the replica IDs of former members.
 	left map[ident.PeerID]departure
 }
 
@@ -33,18 +33,18 @@ func (c confOf) after(other confOf) bool {
 	return c.generation > other.generation || c.generation == other.generation && c.Index > other.Index
 }
 
-// departure is where in its shard a name left.
+// departure is the log index at which a replica was removed.
 type departure struct {
 	shard ident.ShardID
 	index uint64
 }
 
-func newBelonging(w *World) *belonging {
-	return &belonging{world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{}}
+func newMembership(w *World) *membership {
+	return &membership{world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{}}
 }
 
-// applied looks at the configuration that a space has come to.
-func (b *belonging) applied(n *node, p *place, conf shard.Configuration, index uint64) {
+// applied checks the configuration that a replica has applied.
+func (b *membership) applied(n *node, p *progress, conf shard.Configuration, index uint64) {
 	p.conf = conf
 	row := n.rows[p.shard]
 	if row == nil {
@@ -52,7 +52,7 @@ func (b *belonging) applied(n *node, p *place, conf shard.Configuration, index u
 	}
 	own := ident.PeerID(row.Peer)
 	if conf.Left(own) {
-		// A member that waits for the state with which to begin may leave meanwhile.
+		// A member may be removed while it waits for its first snapshot.
 		if index > max(conf.Index, p.since) {
 			b.world.fail("store %v applies shard %v up to %d, and its replica %v has left at %d", n.id, p.shard, index, own, conf.Index)
 		}
@@ -63,16 +63,16 @@ func (b *belonging) applied(n *node, p *place, conf shard.Configuration, index u
 	is := confOf{p.generation, conf}
 	switch newest := b.newest[p.shard]; {
 	case !is.after(newest):
-	case p.generation < b.world.pd.generation(p.shard): // that is over
+	case p.generation < b.world.pd.generation(p.shard): // an ended generation
 	default:
-		b.becomes(p.shard, newest, is)
+		b.checkNewConf(p.shard, newest, is)
 	}
 }
 
-// becomes looks at a change of the members that is new to all.
-func (b *belonging) becomes(id ident.ShardID, former, conf confOf) {
+// checkNewConf checks a configuration the first time any replica applies it.
+func (b *membership) checkNewConf(id ident.ShardID, former, conf confOf) {
 	if former.generation < conf.generation {
-		b.begins(id)
+		b.startGeneration(id)
 	}
 	b.newest[id] = conf
 	members := conf.Members()
@@ -84,11 +84,11 @@ func (b *belonging) becomes(id ident.ShardID, former, conf confOf) {
 	if !conf.Joint() {
 		b.world.members(id, conf.Voters)
 	}
-	b.world.say("shard %v has the members %v since %d, under the fence %v", id, members, conf.Index, conf.Fence)
-	if conf.Joint() && b.world.network.wild && b.world.odds(0.2) {
-		// Who dies in the middle of a change finds out what depends on whom.
+	b.world.tracef("shard %v has the members %v since %d, under the fence %v", id, members, conf.Index, conf.Fence)
+	if conf.Joint() && b.world.network.faulty && b.world.odds(0.2) {
+		// A crash during a joint configuration exposes wrong quorum assumptions.
 		n := b.world.nodes[pick(b.world, members...).Store()-1]
-		n.fuse = 1 + b.world.rng.IntN(15)
+		n.crashAfterSends = 1 + b.world.rng.IntN(15)
 	}
 	for _, name := range members {
 		if _, left := b.left[name]; left {
@@ -100,14 +100,13 @@ func (b *belonging) becomes(id ident.ShardID, former, conf confOf) {
 	}
 }
 
-// begins forgets what happened behind the base of a generation.
-func (b *belonging) begins(id ident.ShardID) {
-	base := b.world.pd.promised[id-1].Formation.GetBaseIndex()
+// startGeneration forgets the removals above the base index of a new generation.
+func (b *membership) startGeneration(id ident.ShardID) {
+	base := b.world.pd.records[id-1].Formation.GetBaseIndex()
 	maps.DeleteFunc(b.left, func(_ ident.PeerID, d departure) bool { return d.shard == id && d.index > base })
 }
 
-// members takes note of where a shard's voters are. As long as they stay, so does
-// their order, which is that of the formation.
+// members records the stores of a shard's voters. An unchanged set keeps its original order.
 func (w *World) members(id ident.ShardID, voters []uint64) {
 	was := w.shape.members[id-1]
 	var at []int
@@ -122,14 +121,14 @@ func (w *World) members(id ident.ShardID, voters []uint64) {
 	}
 }
 
-// mayHave reports whether a store is in the shard's S.
-func (b *belonging) mayHave(id ident.ShardID, store ident.StoreID) bool {
-	return slices.Contains(b.world.pd.promised[id-1].Stores, uint64(store))
+// mayHave reports whether a store is one of the shard's allowed stores.
+func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
+	return slices.Contains(b.world.pd.records[id-1].Stores, uint64(store))
 }
 
-// dropped checks that a store that is no more in S is forgotten for good: no
-// voter may remember it as a member, even if its machine loses its power now.
-func (b *belonging) dropped(id ident.ShardID, store ident.StoreID) {
+// checkDropped checks a store that left the allowed stores: no voter may count it as a member,
+// even after losing power now.
+func (b *membership) checkDropped(id ident.ShardID, store ident.StoreID) {
 	conf := b.newest[id]
 	if on(conf.Members(), store) {
 		b.world.fail("store %v is dropped from shard %v, and a member of it", store, id)
@@ -150,25 +149,23 @@ func on(members []ident.PeerID, store ident.StoreID) bool {
 	return slices.ContainsFunc(members, func(p ident.PeerID) bool { return p.Store() == store })
 }
 
-// discarded checks that the catalogue loses a replica only if its store has left
-// the shard, or the shard what the store has.
-func (b *belonging) discarded(n *node, id ident.ShardID) {
+// checkDiscarded checks that a store discards a replica only if the shard no longer needs it.
+func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 	row := n.rows[id]
 	if row == nil {
 		return
 	}
-	b.world.say("store %v discards %v of shard %v", n.id, ident.PeerID(row.Peer), id)
+	b.world.tracef("store %v discards %v of shard %v", n.id, ident.PeerID(row.Peer), id)
 	b.world.mark('D', uint64(n.id), uint64(id))
-	if b.mayHave(id, n.id) && !b.behind(n, row) {
+	if b.mayHave(id, n.id) && !b.obsolete(n, row) {
 		b.world.fail("store %v discards its replica of shard %v, and may still be needed", n.id, id)
 	}
 	delete(n.rows, id)
 }
 
-// behind reports whether a shard has gone on without a replica: it has only a
-// name, or is of a generation that has ended, and its store is no member in the
-// newest.
-func (b *belonging) behind(n *node, row *localpb.Replica) bool {
+// obsolete reports whether a replica is only reserved, or belongs to an ended generation while
+// its store is no member of the newest one.
+func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	is := row.Shard.Generation
 	switch row.State {
 	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
@@ -177,13 +174,13 @@ func (b *belonging) behind(n *node, row *localpb.Replica) bool {
 		is = row.Seal.Generation
 	}
 	id := ident.ShardID(row.Shard.Id)
-	promised, newest := b.world.pd.generation(id), b.newest[id]
-	return is < promised && newest.generation == promised && !on(newest.Members(), n.id)
+	records, newest := b.world.pd.generation(id), b.newest[id]
+	return is < records && newest.generation == records && !on(newest.Members(), n.id)
 }
 
-// speaks checks that a replica that knows it has left neither leads nor wants
-// to. Whatever its worker was doing it has ended after a while.
-func (b *belonging) speaks(n *node, e *transport.Envelope) {
+// checkRemovedSender checks that a replica neither leads nor campaigns after applying its
+// removal. Its worker gets a second to finish.
+func (b *membership) checkRemovedSender(n *node, e *transport.Envelope) {
 	at, left := n.leftAt[e.From]
 	if !left || b.world.now-at < second || e.Join {
 		return
@@ -194,16 +191,16 @@ func (b *belonging) speaks(n *node, e *transport.Envelope) {
 	}
 }
 
-// hearRow takes note of a row of the catalogue, nil: it is gone.
-func (n *node) hearRow(id ident.ShardID, row *localpb.Replica) {
+// noteRow records a catalog row; nil means that it was deleted.
+func (n *node) noteRow(id ident.ShardID, row *localpb.Replica) {
 	if row == nil {
-		n.world.belongs.discarded(n, id)
+		n.world.membership.checkDiscarded(n, id)
 		return
 	}
 	n.rows[id] = row
 }
 
-// shardIn finds the shard of a space by the catalogue.
+// shardIn finds the shard of a space by the catalog.
 func (n *node) shardIn(s engine.Space) ident.ShardID {
 	for id, row := range n.rows {
 		if engine.Space(row.Space) == s {
@@ -217,7 +214,7 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 func (t tap) DropSpace(s engine.Space) error {
 	err := t.Engine.DropSpace(s)
 	if err == nil {
-		delete(t.node.places, uint32(s))
+		delete(t.node.spaces, uint32(s))
 	}
 	return err
 }

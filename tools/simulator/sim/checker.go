@@ -13,15 +13,14 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Witness knows the one history of each shard, as the first replica to apply it
-// told, and holds everybody else to it.
+// Checker records each shard's history from the first replica to apply it, and compares all
+// other replicas and all responses with it.
 //
-// Given that order, linearizability is cheap to check and complete: every
-// answer shows a state of its key; a state is in the history when it is shown,
-// no older than any that was shown before the operation began, and what is
-// acknowledged is there once. Keys are checked apart, which loses nothing:
-// linearizability is local.
-type Witness struct {
+// With that order known, a complete linearizability check is cheap. Every response must show a
+// state that is already in the history and is no older than any observed before the operation
+// began. Every acknowledged write must appear once. Linearizability is local, so keys are
+// checked separately.
+type Checker struct {
 	world      *World
 	histories  map[ident.ShardID][]*history // generation g at g-1
 	operations []*operation                 // number n at n-1
@@ -29,22 +28,21 @@ type Witness struct {
 	versionBases map[ident.ShardID]map[uint64]bool
 }
 
-// history is all that ever happened to a shard, as one of its generations knows
-// it: the history before its base, and what came then.
+// history is a shard's history in one generation, including what it inherited.
 type history struct {
 	effects []effect          // sequence s at s-1
 	marks   map[uint64]mark   // by index, where some batch ended
 	entries map[entryID]entry // all that was sent
 	leaders map[uint64]ident.PeerID
 	rounds  map[string]uint64 // the term of each read round's context
-	// proposals are the ids of all that were in an entry.
+	// proposals holds the proposal IDs of all sent entries.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
 	// versionBase is that of the generation, nil until a replica has begun it.
 	versionBase *uint64
 }
 
-// mark is the state behind an applied index.
+// mark is the state at an applied index.
 type mark struct {
 	term, sequence, time uint64
 	level                level.Level
@@ -65,18 +63,18 @@ type keyHistory struct {
 	changes []uint64
 	// shown is the newest state that any finished operation has shown.
 	shown uint64
-	// lapsed is the newest record that any of them has shown to have expired.
-	lapsed uint64
-	// removes counts deletes that nobody has claimed yet.
+	// expired is the newest record that any of them has shown to have expired.
+	expired uint64
+	// removes counts deletes not yet matched to an operation.
 	removes int
 }
 
-func newWitness(w *World) *Witness {
-	return &Witness{world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{}}
+func newChecker(w *World) *Checker {
+	return &Checker{world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{}}
 }
 
-// history is that of the newest generation.
-func (x *Witness) history(id ident.ShardID) *history {
+// history returns the history of the newest generation.
+func (x *Checker) history(id ident.ShardID) *history {
 	if len(x.histories[id]) == 0 {
 		x.histories[id] = []*history{{
 			marks: map[uint64]mark{}, entries: map[entryID]entry{},
@@ -87,13 +85,13 @@ func (x *Witness) history(id ident.ShardID) *history {
 	return all[len(all)-1]
 }
 
-// historyIn is that of a generation, which must have been promised.
-func (x *Witness) historyIn(id ident.ShardID, generation uint32) *history {
+// historyIn returns the history of a generation, which must exist.
+func (x *Checker) historyIn(id ident.ShardID, generation uint32) *history {
 	newest := x.history(id)
 	if all := x.histories[id]; generation > 0 && int(generation) <= len(all) {
 		return all[generation-1]
 	}
-	x.world.fail("shard %v: somebody is in generation %d, which was never formed", id, generation)
+	x.world.fail("shard %v: a replica is in generation %d, which was never formed", id, generation)
 	return newest
 }
 
@@ -114,8 +112,8 @@ func (h *history) at(sequence uint64) *effect {
 	return &h.effects[sequence-1]
 }
 
-// sent looks at a message: who leads, and what stands where in the log.
-func (x *Witness) sent(e *transport.Envelope) {
+// checkMessage checks election safety, log matching and the uniqueness of read contexts.
+func (x *Checker) checkMessage(e *transport.Envelope) {
 	m := &e.Message
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
 		return
@@ -139,7 +137,7 @@ func (x *Witness) sent(e *transport.Envelope) {
 		switch {
 		case !ok:
 			h.entries[id] = is
-			x.names(h, sent)
+			x.checkProposalIDs(h, sent)
 		case known != is:
 			x.world.fail("shard %v has two entries %d of term %d", e.Shard, sent.Index, sent.Term)
 		}
@@ -147,8 +145,8 @@ func (x *Witness) sent(e *transport.Envelope) {
 	}
 }
 
-// names checks that no other entry has the ids of the proposals in this one.
-func (x *Witness) names(h *history, sent *raftpb.Entry) {
+// checkProposalIDs checks that no other entry has the ids of the proposals in this one.
+func (x *Checker) checkProposalIDs(h *history, sent *raftpb.Entry) {
 	if len(sent.Data) == 0 || sent.Type != raftpb.EntryNormal {
 		return
 	}
@@ -167,17 +165,17 @@ func (x *Witness) names(h *history, sent *raftpb.Entry) {
 	}
 }
 
-// committed takes in what a batch did to a space of a store.
-func (x *Witness) committed(n *node, t *touched) {
+// committed checks the effects of a batch on one space.
+func (x *Checker) committed(n *node, t *touched) {
 	state, conf, err := n.load(t.space)
 	if err != nil {
 		x.world.fail("store %v: what it wrote cannot be read: %v", n.id, err)
 		return
 	}
-	p := n.places[uint32(t.space)]
+	p := n.spaces[uint32(t.space)]
 	if p == nil {
-		p = &place{shard: n.shardIn(t.space)}
-		n.places[uint32(t.space)] = p
+		p = &progress{shard: n.shardIn(t.space)}
+		n.spaces[uint32(t.space)] = p
 	}
 	if p.sequence+uint64(len(t.effects)) != state.Sequence {
 		x.world.fail("store %v, shard %v: %d effects lead from sequence %d to %d", n.id, p.shard, len(t.effects), p.sequence, state.Sequence)
@@ -185,17 +183,17 @@ func (x *Witness) committed(n *node, t *touched) {
 	}
 	for i := range t.effects {
 		p.sequence++
-		x.applies(n, p, &t.effects[i], state)
+		x.checkEffect(n, p, &t.effects[i], state)
 	}
 	p.index, p.generation = state.Applied.Index, state.Generation
 	x.world.mark('A', uint64(n.id), uint64(p.shard), p.index, p.sequence)
-	x.world.say("store %v applies shard %v up to %d of term %d, sequence %d", n.id, p.shard, p.index, state.Applied.Term, p.sequence)
-	x.stands(n, p.shard, state)
-	x.world.belongs.applied(n, p, conf, state.Applied.Index)
+	x.world.tracef("store %v applies shard %v up to %d of term %d, sequence %d", n.id, p.shard, p.index, state.Applied.Term, p.sequence)
+	x.checkState(n, p.shard, state)
+	x.world.membership.applied(n, p, conf, state.Applied.Index)
 }
 
-// stands checks that all replicas pass an index in the same state.
-func (x *Witness) stands(n *node, id ident.ShardID, s shard.State) {
+// checkState checks that all replicas pass an index in the same state.
+func (x *Checker) checkState(n *node, id ident.ShardID, s shard.State) {
 	h := x.historyIn(id, s.Generation)
 	x.world.checkLevel("a stored state", s.Level)
 	if x.versionBases[id] == nil {
@@ -209,13 +207,13 @@ func (x *Witness) stands(n *node, id ident.ShardID, s shard.State) {
 	}
 	is := mark{s.Applied.Term, s.Sequence, s.Time, s.Level}
 	if was, ok := h.marks[s.Applied.Index]; ok && was != is {
-		x.world.fail("shard %v parts at index %d: store %v stands at %+v, another stood at %+v", id, s.Applied.Index, n.id, is, was)
+		x.world.fail("shard %v diverges at index %d: store %v has %+v, another had %+v", id, s.Applied.Index, n.id, is, was)
 	}
 	h.marks[s.Applied.Index] = is
 }
 
-// applies checks an effect against the history, or makes history.
-func (x *Witness) applies(n *node, p *place, e *effect, at shard.State) {
+// checkEffect compares an effect with the history, or appends it if it is new.
+func (x *Checker) checkEffect(n *node, p *progress, e *effect, at shard.State) {
 	h := x.historyIn(p.shard, at.Generation)
 	if !e.deleted {
 		r, err := shard.ParseRecord([]byte(e.value))
@@ -227,7 +225,7 @@ func (x *Witness) applies(n *node, p *place, e *effect, at shard.State) {
 	}
 	if was := h.at(p.sequence); was != nil {
 		if was.key != e.key || was.value != e.value || was.deleted != e.deleted {
-			x.world.fail("shard %v parts at sequence %d: store %v applies %v, another applied %v", p.shard, p.sequence, n.id, e, was)
+			x.world.fail("shard %v diverges at sequence %d: store %v applies %v, another applied %v", p.shard, p.sequence, n.id, e, was)
 		}
 		return
 	}
@@ -241,8 +239,8 @@ func (x *Witness) applies(n *node, p *place, e *effect, at shard.State) {
 	k.changes = append(k.changes, p.sequence)
 }
 
-// attribute finds whose effect it is, and that it may have it.
-func (x *Witness) attribute(h *history, p *place, e *effect, time uint64) {
+// attribute finds the operation behind an effect and checks that the effect is allowed.
+func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 	k := h.key(e.key)
 	if e.deleted {
 		if e.reaped = h.mayReap(k, time); !e.reaped {
@@ -255,7 +253,7 @@ func (x *Witness) attribute(h *history, p *place, e *effect, time uint64) {
 		number = int(integer(e.value) - integer(h.value(k)))
 	}
 	if number < 1 || number > len(x.operations) {
-		x.world.fail("shard %v, sequence %d: nobody wrote %q under %q", p.shard, p.sequence, e.value, e.key)
+		x.world.fail("shard %v, sequence %d: no client wrote %q under %q", p.shard, p.sequence, e.value, e.key)
 		return
 	}
 	o := x.operations[number-1]
@@ -263,10 +261,10 @@ func (x *Witness) attribute(h *history, p *place, e *effect, time uint64) {
 	case o.shard != p.shard || o.key != e.key:
 		x.world.fail("shard %v, sequence %d: %v took effect on key %q", p.shard, p.sequence, o, e.key)
 	case h != x.history(p.shard):
-		return // a generation that the shard went on without: nobody is shown this, and it may have its effect in the newest
+		return // an ended generation: clients never see this, and a retry may apply in the newest
 	case o.effect != 0:
 		x.world.fail("%v took effect twice, at sequences %d and %d", o, o.effect, p.sequence)
-	case o.fate == refused:
+	case o.outcome == refused:
 		x.world.fail("%v was refused and took effect", o)
 	case o.guard != nil && h.value(k) != o.expect && (o.expect != "" || !h.mayReap(k, time)):
 		x.world.fail("%v took effect on %q, and its condition demands %q", o, h.value(k), o.expect)

@@ -10,25 +10,24 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// secondOpinion asks porcupine about every key. It knows what clients sent and
-// heard, and nothing of versions or a log. It returns the keys for which it
-// ran out of time.
-func (w *World) secondOpinion(budget time.Duration) (undecided int) {
+// checkWithPorcupine checks each key using only requests and responses, without versions or
+// the log. It returns the number of keys that timed out.
+func (w *World) checkWithPorcupine(budget time.Duration) (undecided int) {
 	byKey := map[string][]porcupine.Operation{}
 	var names []string
-	forgiven := w.witness.forgivenKeys()
-	for _, o := range w.witness.operations {
-		if forgiven[o.key] {
+	lossAllowed := w.checker.keysWithAllowedLoss()
+	for _, o := range w.checker.operations {
+		if lossAllowed[o.key] {
 			continue
 		}
-		if o.fate == refused || o.kind == scan || isMortal(o.key) || o.kind == get && o.fate != answered {
+		if o.outcome == refused || o.kind == scan || isExpiringKey(o.key) || o.kind == get && o.outcome != answered {
 			continue
 		}
 		if byKey[o.key] == nil {
 			names = append(names, o.key)
 		}
 		ended := int64(o.ended)
-		if o.fate != answered {
+		if o.outcome != answered {
 			ended = math.MaxInt64
 		}
 		byKey[o.key] = append(byKey[o.key], porcupine.Operation{
@@ -57,7 +56,7 @@ var keyModel = porcupine.Model{
 	DescribeOperation: func(in, _ any) string { return in.(*operation).String() },
 }
 
-// step takes the operation in a state, and reports whether its answer fits.
+// step applies the operation to a state and reports whether its response matches.
 func (o *operation) step(state string) (bool, any) {
 	after, holds := state, o.holds(state)
 	switch {
@@ -69,10 +68,10 @@ func (o *operation) step(state string) (bool, any) {
 	case o.kind == increment:
 		after = strconv.FormatInt(integer(state)+int64(o.number), 10)
 	}
-	if o.fate != answered {
+	if o.outcome != answered {
 		return true, after
 	}
-	s := o.sight()
+	s := o.observed()
 	switch {
 	case o.kind == put && holds, o.kind == increment:
 		return s.effect && s.value == after, after

@@ -1,7 +1,7 @@
 package sim
 
-// begins takes note of what had been shown when an operation began.
-func (x *Witness) begins(o *operation) {
+// noteBegin records what clients had observed when an operation began.
+func (x *Checker) noteBegin(o *operation) {
 	x.operations = append(x.operations, o)
 	o.number = len(x.operations)
 	if o.kind == scan {
@@ -9,31 +9,31 @@ func (x *Witness) begins(o *operation) {
 		return
 	}
 	k := x.history(o.shard).key(o.key)
-	o.floor, o.lapsed = k.shown, k.lapsed
+	o.floor, o.expired = k.shown, k.expired
 }
 
-// ends checks what became of an operation.
-func (x *Witness) ends(o *operation) {
-	if o.forgiven {
+// checkEnd checks the outcome of an operation.
+func (x *Checker) checkEnd(o *operation) {
+	if o.lossAllowed {
 		return
 	}
-	switch o.fate {
+	switch o.outcome {
 	case refused:
 		if o.effect != 0 {
 			x.world.fail("%v was refused, and took effect at sequence %d", o, o.effect)
 		}
 	case answered:
 		if o.kind == scan {
-			x.showsAll(o)
+			x.checkScan(o)
 			return
 		}
-		x.shows(o, o.sight())
+		x.checkObserved(o, o.observed())
 	}
 }
 
-// shows checks that an answer shows a state which the history has, and which
-// is no older than what was shown before the operation began.
-func (x *Witness) shows(o *operation, s seen) {
+// checkObserved checks that a response shows a state that is in the history and is no older
+// than any observed before the operation began.
+func (x *Checker) checkObserved(o *operation, s observation) {
 	h := x.history(o.shard)
 	k := h.key(o.key)
 	at := x.sequence(o.shard, s.version)
@@ -51,14 +51,14 @@ func (x *Witness) shows(o *operation, s seen) {
 	k.shown = max(k.shown, at)
 }
 
-// compare checks a record that was shown.
-func (x *Witness) compare(o *operation, h *history, s seen, at uint64) {
+// compare checks a returned record against the history.
+func (x *Checker) compare(o *operation, h *history, s observation, at uint64) {
 	e := h.at(at)
 	if e == nil || e.key != o.key || e.deleted || e.value != s.value {
 		x.world.fail("%v shows %q at sequence %d, and the history has %v there", o, s.value, at, e)
 		return
 	}
-	x.lives(o, e, at, o.lapsed)
+	x.checkNotExpired(o, e, at, o.expired)
 	if s.effect && e.operation != o {
 		x.world.fail("%v was acknowledged with the effect of %v", o, e.operation)
 	}
@@ -67,9 +67,8 @@ func (x *Witness) compare(o *operation, h *history, s seen, at uint64) {
 	}
 }
 
-// absence is the oldest time, not before the floor, at which the key was not
-// there.
-func (x *Witness) absence(o *operation, h *history, k *keyHistory) uint64 {
+// absence returns the first sequence, at or above the floor, at which the key was absent.
+func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	if o.floor == 0 {
 		return 0
 	}
@@ -78,8 +77,8 @@ func (x *Witness) absence(o *operation, h *history, k *keyHistory) uint64 {
 		case at < o.floor:
 		case e.deleted:
 			return at
-		case x.mayLapse(e):
-			k.lapsed = max(k.lapsed, at)
+		case x.mayHaveExpired(e):
+			k.expired = max(k.expired, at)
 			return at
 		}
 	}
@@ -88,7 +87,7 @@ func (x *Witness) absence(o *operation, h *history, k *keyHistory) uint64 {
 }
 
 // claim finds a delete's effect: the change that follows what it deleted.
-func (x *Witness) claim(o *operation, h *history, k *keyHistory, previous uint64) uint64 {
+func (x *Checker) claim(o *operation, h *history, k *keyHistory, previous uint64) uint64 {
 	for i, at := range k.changes {
 		if at != previous {
 			continue
@@ -113,26 +112,26 @@ func (x *Witness) claim(o *operation, h *history, k *keyHistory, previous uint64
 	return previous
 }
 
-// promised checks that what a store tells a client is in its own state (R13).
-func (x *Witness) promised(n *node, o *operation) {
-	s := o.sight()
+// checkApplied checks that a store has applied what it returns to a client (R13).
+func (x *Checker) checkApplied(n *node, o *operation) {
+	s := o.observed()
 	if p := n.reached(o.shard); x.sequence(o.shard, s.version) > p.sequence {
 		x.world.fail("store %v shows sequence %d to %v, and has applied %d", n.id, x.sequence(o.shard, s.version), o, p.sequence)
 	}
 }
 
-// unclaimed checks at the end that every delete in the history is somebody's.
-func (x *Witness) unclaimed() {
+// checkUnclaimed checks at the end that every delete in the history has an operation.
+func (x *Checker) checkUnclaimed() {
 	open := map[*keyHistory]int{}
 	for _, o := range x.operations {
-		if o.kind == remove && o.effect == 0 && (o.fate == unknown || o.fate == underWay) {
+		if o.kind == remove && o.effect == 0 && (o.outcome == unknown || o.outcome == pending) {
 			open[x.history(o.shard).key(o.key)]++
 		}
 	}
 	for _, id := range x.world.shardIDs() {
 		for name, k := range x.history(id).keys {
 			if k.removes > open[k] {
-				x.world.fail("key %q of shard %v was deleted %d times by nobody", name, id, k.removes-open[k])
+				x.world.fail("key %q of shard %v was deleted %d times without a request", name, id, k.removes-open[k])
 			}
 		}
 	}

@@ -1,0 +1,71 @@
+package sim
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// maxSkew is the largest clock skew with which a store may lead. Other scenarios stay below
+// it.
+const maxSkew = 450 * millisecond
+
+// yieldTimeout is how long a store with a skewed clock may still lead. It must detect the skew
+// from heartbeats, finish pending requests and perhaps retry the transfer.
+const yieldTimeout = 1500 * millisecond
+
+// skewedClock sets a leader's clock far from the others. It must transfer leadership and not
+// take it back. If no other replica can campaign it must lead anyway, without advancing the
+// shard's time beyond what the other clocks allow.
+func skewedClock(w *World) {
+	w.advance(w.between(50*millisecond, 200*millisecond))
+	leader, _ := w.roles()
+	if leader == nil {
+		return
+	}
+	sane := w.mostSkew
+	leader.setClock(pick[int64](w, -5000, -600, 600, 5000)) // and it stays so
+	if w.odds(0.5) {
+		w.mustYield(leader, sane)
+		return
+	}
+	leader.crash()
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		if m.Shard == targetShard && l.from != leader.id && m.Message.Type == raftpb.MsgPreVote {
+			return drop
+		}
+		return deliver
+	}
+	leader.start()
+	if !w.until(3*second, func() bool { return w.leader(targetShard) == leader }) {
+		w.fail("store %v, whose clock is skewed, does not lead shard %v though no other store can", leader.id, targetShard)
+	}
+	w.network.heal()
+	w.mustYield(leader, sane)
+}
+
+// mustYield fails unless the store soon loses leadership and does not regain it.
+func (w *World) mustYield(stray *node, sane int64) {
+	watched := func(holds func() bool) func() bool {
+		return func() bool { w.checkShardTime(sane); return holds() }
+	}
+	if !w.until(yieldTimeout, watched(func() bool { l := w.leader(targetShard); return l != nil && l != stray })) {
+		w.fail("store %v leads shard %v, and its clock is %d ms ahead", stray.id, targetShard, stray.skew)
+	}
+	if w.until(500*millisecond, watched(func() bool { return w.leader(targetShard) == stray })) {
+		w.fail("store %v leads shard %v again, and its clock is %d ms ahead", stray.id, targetShard, stray.skew)
+	}
+}
+
+// checkShardTime checks that no shard's time is further ahead than sane clocks allow.
+func (w *World) checkShardTime(sane int64) {
+	most := uint64(int64(w.clock())+sane) + uint64(maxSkew/millisecond)
+	for _, n := range w.nodes {
+		for space, p := range n.spaces {
+			if state, _, err := n.load(engine.Space(space)); err == nil && state.Time > most {
+				w.fail("store %v has shard %v at %d, %d ms beyond what any sane clock allows", n.id, p.shard, state.Time, state.Time-most)
+			}
+		}
+	}
+}
