@@ -7,11 +7,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// apply does a command. What it changes stands in the overlay until Keep writes it,
-// so that an atomic batch can take it back.
+// apply executes a command. Its writes stay in the overlay until Flush, so that an atomic
+// batch can roll them back.
 func (m *Machine) apply(c *command.Command) (Outcome, error) {
-	if m.made+m.told >= command.MaxMade && c.MayMakeMore() {
-		return Outcome{Refusal: Crowded}, nil
+	if m.bytesWritten+m.bytesReturned >= command.MaxMade && c.MayMakeMore() {
+		return Outcome{Refusal: EntryBudgetExceeded}, nil
 	}
 	var out Outcome
 	var err error
@@ -31,24 +31,24 @@ func (m *Machine) apply(c *command.Command) (Outcome, error) {
 		return Outcome{}, err
 	}
 	m.overlay.accept()
-	m.told += out.told()
+	m.bytesReturned += out.bytesReturned()
 	return out, nil
 }
 
-// told is how many bytes of former values an outcome holds.
-func (o *Outcome) told() (bytes int) {
+// bytesReturned is the size of the previous values in the outcome.
+func (o *Outcome) bytesReturned() (bytes int) {
 	if o.Previous != nil {
 		bytes = len(o.Previous.Value)
 	}
 	for i := range o.Writes {
-		bytes += o.Writes[i].told()
+		bytes += o.Writes[i].bytesReturned()
 	}
 	return bytes
 }
 
-// applyBatch does the writes of a batch, each on what those before it left.
+// applyBatch applies the writes of a batch in order; each sees the earlier ones.
 func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
-	mark, sequence, indexed, made := len(m.overlay.written), m.state.Sequence, m.expiry.indexed, m.made
+	mark, sequence, indexed, made := len(m.overlay.written), m.state.Sequence, m.expiry.indexed, m.bytesWritten
 	out := Outcome{Applied: true, Writes: make([]Outcome, len(c.Writes))}
 	for i := range c.Writes {
 		var err error
@@ -58,8 +58,8 @@ func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
 		if c.Atomic && !out.Writes[i].Applied {
 			out.Applied = false
 		}
-		if m.made-made > command.MaxMade {
-			out = tooMuch(len(c.Writes))
+		if m.bytesWritten-made > command.MaxMade {
+			out = batchTooLarge(len(c.Writes))
 			break
 		}
 	}
@@ -67,24 +67,24 @@ func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
 		m.overlay.rollback(mark)
 		m.state.Sequence, m.expiry.indexed = sequence, indexed
 		for i := range out.Writes {
-			out.Writes[i].takeBack()
+			out.Writes[i].rollBack()
 		}
 	}
 	return out, nil
 }
 
-func tooMuch(writes int) Outcome {
-	return Outcome{Writes: slices.Repeat([]Outcome{{Refusal: TooMuch}}, writes)}
+func batchTooLarge(writes int) Outcome {
+	return Outcome{Writes: slices.Repeat([]Outcome{{Refusal: BatchTooLarge}}, writes)}
 }
 
-// takeBack makes the outcome of a write that of one which did not happen.
-func (o *Outcome) takeBack() {
+// rollBack marks the outcome as not applied.
+func (o *Outcome) rollBack() {
 	if o.Applied {
 		*o = Outcome{Existed: o.Existed}
 	}
 }
 
-// applyOne does a write of one key.
+// applyOne applies a single-key write.
 func (m *Machine) applyOne(c *command.Command) (Outcome, error) {
 	var stored *Record
 	if c.Reads() || m.expiry.indexed > 0 {
@@ -111,8 +111,8 @@ func (m *Machine) applyOne(c *command.Command) (Outcome, error) {
 	return out, nil
 }
 
-// change does a write whose condition holds. Stored is what the engine has
-// under the key, before the same unless it has expired.
+// change applies a write whose condition holds. stored is the key's record; before is the
+// same, or nil if it has expired.
 func (m *Machine) change(c *command.Command, before, stored *Record) Outcome {
 	if c.Kind == command.Delete {
 		if before == nil {
@@ -137,8 +137,8 @@ func (m *Machine) change(c *command.Command, before, stored *Record) Outcome {
 	return out
 }
 
-// next is the record that a command makes of the one before. The outcome has a
-// version if that stays as it is.
+// next computes the record that a command produces. The outcome has a version only if the
+// record is unchanged.
 func (m *Machine) next(c *command.Command, before *Record) (Record, Outcome) {
 	var next Record
 	if before != nil {
@@ -193,11 +193,11 @@ func setBit(value []byte, offset int64, set bool) (next []byte, old int64, refus
 	return next, old, refusal
 }
 
-// untouched is the outcome of a write of nothing.
+// untouched is the outcome of an empty write.
 func (m *Machine) untouched(r Record) Outcome {
 	out := Outcome{Applied: true, Version: r.Version, Expiry: r.Expiry, Number: int64(len(r.Value))}
 	if out.Version == 0 {
-		out.Version = m.version() // there is no record: as of now
+		out.Version = m.version() // no record: use the shard's current version
 	}
 	return out
 }
@@ -207,7 +207,7 @@ func (m *Machine) version() uint64 { return m.state.Version() }
 func (m *Machine) put(key []byte, r Record, stored *Record) {
 	m.state.Sequence++
 	r.Version = m.version()
-	m.made += len(r.Value)
+	m.bytesWritten += len(r.Value)
 	m.stage(write{key: key, record: r}, stored)
 }
 
@@ -224,7 +224,7 @@ func (m *Machine) stage(w write, stored *Record) {
 	m.overlay.add(w)
 }
 
-// flushAll writes what the commands of the batch have come to.
+// flushAll writes the overlay to the batch.
 func (m *Machine) flushAll(b engine.Batch) {
 	for i := range m.overlay.written {
 		if w := &m.overlay.written[i]; !w.replaced {
@@ -233,8 +233,7 @@ func (m *Machine) flushAll(b engine.Batch) {
 	}
 }
 
-// flush writes what a command did to a key, its entry in the index of expiries
-// included.
+// flush writes one key and its entry in the expiry index.
 func (m *Machine) flush(b engine.Batch, w *write) {
 	m.key = DataKey(m.key[:0], w.key)
 	if w.deleted {

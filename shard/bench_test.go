@@ -74,14 +74,14 @@ func turn(b *testing.B, r *Replica, m *Machine, out *Outbox) {
 		r.VoteRecorded(v.HardState, out)
 	}
 	for _, reply := range out.Replies {
-		r.Kept(reply, out)
+		r.Persisted(reply, out)
 	}
 	for i := range out.Applies {
 		run := &out.Applies[i]
 		if err := m.Apply(run); err != nil {
 			b.Fatal(err)
 		}
-		if err := m.Keep(nowhere{}); err != nil {
+		if err := m.Flush(nowhere{}); err != nil {
 			b.Fatal(err)
 		}
 		m.Committed()

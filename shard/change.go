@@ -13,23 +13,22 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// The placement driver changes a group's members by orders, and orders may be
-// late, doubled, or given by a driver that leads no more. So a change says what
-// it was planned on and under which fence, all replicas judge that alike when
-// they apply it, and one that is overruled changes nothing (R23).
+// The placement driver's instructions to change the membership may be late, duplicated or sent
+// by a deposed driver. A change therefore carries a fence and the configuration it was planned
+// on. All replicas validate both at apply time, and a rejected change has no effect (R23).
 
-// Fence orders orders: by the term of who gave them, then by number.
+// Fence orders instructions by the placement driver's term, then by number.
 type Fence = command.Fence
 
-// Change is one step of the members, taken whole or not at all.
+// Change is an atomic membership change.
 type Change struct {
 	Plan
 	Changes []raftpb.ConfChangeSingle
 }
 
-// Plan is what an ordered change rests on. It travels in the change's context.
+// Plan holds the preconditions of a change. It is encoded in the change's context.
 type Plan struct {
-	// ConfIndex is that of the configuration that was known.
+	// ConfIndex is the index of the configuration it was planned on.
 	ConfIndex uint64
 	Fence     Fence
 }
@@ -63,47 +62,46 @@ func parsePlan(b []byte) (Plan, error) {
 	return p, nil
 }
 
-// Change proposes an ordered change if this replica leads and the order is not
-// overruled already. An error says why it does not, for people; who gave the
-// order sees from the applied configuration what became of it (P-7).
+// Change proposes a change if this replica leads and the change is still valid. The error is
+// for diagnosis only: the placement driver learns the result from the applied configuration
+// (P-7).
 func (r *Replica) Change(c Change) error {
 	change := raftpb.ConfChangeV2{Transition: r.transition(c.Changes), Changes: c.Changes, Context: c.Plan.encode()}
 	switch {
-	case r.leading == 0:
+	case r.leaderTerm == 0:
 		return fmt.Errorf("replica %v does not lead shard %v", r.id, r.shard)
 	case len(c.Changes) == 0:
-		return errors.New("it changes nothing")
+		return errors.New("the change is empty")
 	case r.conf.Joint():
-		return errors.New("another change is under way")
+		return errors.New("another change is in progress")
 	case r.demoted(c.Changes):
-		return errors.New("a leader is not made a learner: let it hand over first")
+		return errors.New("cannot demote the leader: transfer leadership first")
 	}
 	data, err := change.Marshal()
 	if err != nil {
 		return err
 	}
-	// What the replicas will make of it, made here first: none of them can
-	// refuse what is impossible.
+	// Dry run: an impossible change is a fault on every replica once it commits.
 	if _, err = r.conf.after(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data, Index: r.applied + 1}); err != nil {
 		return err
 	}
 	if r.changeHold > 0 || r.changing() {
-		return errors.New("another change is under way")
+		return errors.New("another change is in progress")
 	}
 	r.propose(change)
 	return nil
 }
 
-// demoted reports whether the replica would be a learner then: it could not lead
-// any more, and have a longer log than all who can.
+// demoted reports whether the changes make this replica a learner. It would then have a longer
+// log than every replica that can lead.
 func (r *Replica) demoted(changes []raftpb.ConfChangeSingle) bool {
 	return slices.ContainsFunc(changes, func(c raftpb.ConfChangeSingle) bool {
 		return c.Type == raftpb.ConfChangeAddLearnerNode && c.NodeID == uint64(r.id)
 	})
 }
 
-// transition says how a change goes. A voter leaves through a joint
-// configuration even if nobody comes: see leaving.go.
+// transition selects joint consensus whenever a voter leaves, even if none is added: see
+// removal.go.
 func (r *Replica) transition(changes []raftpb.ConfChangeSingle) raftpb.ConfChangeTransition {
 	for i := range changes {
 		if changes[i].Type != raftpb.ConfChangeAddNode && r.conf.Votes(ident.PeerID(changes[i].NodeID)) {
@@ -113,9 +111,9 @@ func (r *Replica) transition(changes []raftpb.ConfChangeSingle) raftpb.ConfChang
 	return raftpb.ConfChangeTransitionAuto
 }
 
-// RaiseFence has the group hear of a fence, if this replica leads.
+// RaiseFence proposes a higher fence if this replica leads.
 func (r *Replica) RaiseFence(f Fence) {
-	if r.leading == 0 || r.fenceHold > 0 || !r.conf.Fence.Less(f) {
+	if r.leaderTerm == 0 || r.fenceHold > 0 || !r.conf.Fence.Less(f) {
 		return
 	}
 	r.fenceHold = r.changeHoldTicks
@@ -125,8 +123,8 @@ func (r *Replica) RaiseFence(f Fence) {
 // changing reports whether the log holds a change that is not applied.
 func (r *Replica) changing() bool { return r.confInLog > r.applied }
 
-// noteChanges takes note of changes that come into the log. One that a later
-// leader overwrites counts until something is applied in its place.
+// noteChanges tracks appended configuration changes. One that a later leader overwrites stays
+// pending until its index is applied.
 func (r *Replica) noteChanges(entries []raftpb.Entry) {
 	for i := range entries {
 		if entries[i].Type != raftpb.EntryNormal {
@@ -135,17 +133,17 @@ func (r *Replica) noteChanges(entries []raftpb.Entry) {
 	}
 }
 
-// overruled is why a change has no effect. Every replica finds the same.
-type overruled struct{ why string }
+// rejectedChange says why a change has no effect. It is the same on all replicas.
+type rejectedChange struct{ why string }
 
-func (o *overruled) Error() string { return o.why }
+func (o *rejectedChange) Error() string { return o.why }
 
-func overrule(format string, args ...any) error { return &overruled{fmt.Sprintf(format, args...)} }
+func reject(format string, args ...any) error { return &rejectedChange{fmt.Sprintf(format, args...)} }
 
-// judge returns the plan of a change, the zero one if nobody ordered it, or why
-// the change is overruled.
-func (c *Configuration) judge(change *raftpb.ConfChangeV2) (Plan, error) {
-	if err := c.judgeNames(change.Changes); err != nil {
+// validate returns the plan of a change (zero if the group itself proposed it), or why the
+// change is rejected.
+func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
+	if err := c.validateIDs(change.Changes); err != nil {
 		return Plan{}, err
 	}
 	if change.Context == nil {
@@ -156,43 +154,43 @@ func (c *Configuration) judge(change *raftpb.ConfChangeV2) (Plan, error) {
 	case errors.Is(err, errNewerFormat):
 		return p, err
 	case err != nil:
-		return p, overrule("%v", err)
+		return p, reject("%v", err)
 	case p.Fence.Less(c.Fence):
-		return p, overrule("it stands behind the fence %v, ordered under %v", c.Fence, p.Fence)
+		return p, reject("stale fence: the shard has %v, the change has %v", c.Fence, p.Fence)
 	case p.ConfIndex != c.Index:
-		return p, overrule("it was planned on configuration %d, and %d is applied", p.ConfIndex, c.Index)
+		return p, reject("it was planned on configuration %d, and %d is applied", p.ConfIndex, c.Index)
 	}
 	return p, nil
 }
 
-// judgeNames lets nobody come whose name has left (R7a), nor beside another name
-// of the same store: only one of them can be alive (R2).
-func (c *Configuration) judgeNames(changes []raftpb.ConfChangeSingle) error {
+// validateIDs rejects adding a replica ID that has left (R7a), or a second ID of one store:
+// only one of them can be alive (R2).
+func (c *Configuration) validateIDs(changes []raftpb.ConfChangeSingle) error {
 	members, stay := c.Members(), c.Members()
 	for i := range changes {
 		stay = slices.DeleteFunc(stay, func(p ident.PeerID) bool { return uint64(p) == changes[i].NodeID })
 	}
 	for i := range changes {
-		name := ident.PeerID(changes[i].NodeID)
+		id := ident.PeerID(changes[i].NodeID)
 		if changes[i].Type == raftpb.ConfChangeRemoveNode {
 			continue
 		}
-		if c.Left(name) {
-			return overrule("the name %v has left, and none returns", name)
+		if c.Left(id) {
+			return reject("replica %v has left the group and cannot rejoin", id)
 		}
-		if slices.ContainsFunc(members, func(p ident.PeerID) bool { return p.Store() == name.Store() && p > name }) {
-			return overrule("%v is older than the name that its store has now", name)
+		if slices.ContainsFunc(members, func(p ident.PeerID) bool { return p.Store() == id.Store() && p > id }) {
+			return reject("%v is older than the current replica ID of its store", id)
 		}
-		if at := slices.IndexFunc(stay, func(p ident.PeerID) bool { return p.Store() == name.Store() }); at >= 0 {
-			return overrule("%v cannot come beside %v of the same store", name, stay[at])
+		if at := slices.IndexFunc(stay, func(p ident.PeerID) bool { return p.Store() == id.Store() }); at >= 0 {
+			return reject("%v conflicts with replica %v of the same store", id, stay[at])
 		}
-		stay = append(stay, name)
+		stay = append(stay, id)
 	}
 	return nil
 }
 
-// Left reports whether a name has left the group, or is older than one of its
-// store that has. It never returns (R7a).
+// Left reports whether the ID, or a newer one of its store, has left the group. Such an ID
+// never returns (R7a).
 func (c *Configuration) Left(id ident.PeerID) bool {
 	for _, gone := range c.Departed {
 		if gone.Store() == id.Store() {
@@ -202,16 +200,16 @@ func (c *Configuration) Left(id ident.PeerID) bool {
 	return false
 }
 
-// depart adds to the departed names those of former that are no members any
-// more. The slice is shared with other configurations, so it is not modified.
+// depart adds the former members that have left to Departed. It copies the slice, which other
+// configurations share.
 func (c *Configuration) depart(former []ident.PeerID) {
 	members := c.Members()
-	for _, name := range former {
-		if _, stays := slices.BinarySearch(members, name); stays || c.Left(name) {
+	for _, id := range former {
+		if _, stays := slices.BinarySearch(members, id); stays || c.Left(id) {
 			continue
 		}
-		c.Departed = slices.DeleteFunc(slices.Clone(c.Departed), func(p ident.PeerID) bool { return p.Store() == name.Store() })
-		c.Departed = append(c.Departed, name)
+		c.Departed = slices.DeleteFunc(slices.Clone(c.Departed), func(p ident.PeerID) bool { return p.Store() == id.Store() })
+		c.Departed = append(c.Departed, id)
 		slices.SortFunc(c.Departed, cmp.Compare)
 	}
 }

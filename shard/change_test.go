@@ -21,7 +21,7 @@ func name(store, n int) uint64 {
 
 func under(term, number uint64) Fence { return Fence{Term: term, Number: number} }
 
-func TestEveryReplicaOverrulesTheSameChanges(t *testing.T) {
+func TestEveryReplicaRejectsTheSameChanges(t *testing.T) {
 	conf := Configuration{
 		Index: 40, Fence: Fence{Term: 5, Number: 3}, Departed: []ident.PeerID{ident.PeerID(name(3, 2)), ident.PeerID(name(9, 1))},
 		ConfState: raftpb.ConfState{Voters: []uint64{name(1, 1), name(2, 1), name(3, 5)}},
@@ -38,14 +38,14 @@ func TestEveryReplicaOverrulesTheSameChanges(t *testing.T) {
 		{"a newcomer", &Plan{40, under(5, 4)}, add(name(4, 1)), ""},
 		{"the fence itself", &Plan{40, under(5, 3)}, add(name(4, 1)), ""},
 		{"a store that comes back", &Plan{40, under(5, 4)}, add(name(9, 2)), ""},
-		{"behind the fence", &Plan{40, under(5, 2)}, add(name(4, 1)), "stands behind the fence"},
-		{"an earlier term", &Plan{40, under(4, 9)}, add(name(4, 1)), "stands behind the fence"},
+		{"behind the fence", &Plan{40, under(5, 2)}, add(name(4, 1)), "stale fence"},
+		{"an earlier term", &Plan{40, under(4, 9)}, add(name(4, 1)), "stale fence"},
 		{"an earlier configuration", &Plan{39, under(5, 4)}, add(name(4, 1)), "planned on configuration 39"},
 		{"a name that left", &Plan{40, under(5, 4)}, add(name(9, 1)), "has left"},
 		{"a name older than one that left", &Plan{40, under(5, 4)}, add(name(3, 1)), "has left"},
 		{"a new name, not ordered", nil, append(add(name(2, 2)), raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode, NodeID: name(2, 1)}), ""},
 		{"a name that left, not ordered", nil, add(name(3, 2)), "has left"},
-		{"a second name of a store", &Plan{40, under(5, 4)}, add(name(2, 2)), "cannot come beside"},
+		{"a second name of a store", &Plan{40, under(5, 4)}, add(name(2, 2)), "conflicts with replica"},
 		{"an older name in place of a newer", &Plan{40, under(5, 4)}, append(add(name(3, 4)), raftpb.ConfChangeSingle{
 			Type: raftpb.ConfChangeRemoveNode, NodeID: name(3, 5),
 		}), "is older than"},
@@ -61,20 +61,19 @@ func TestEveryReplicaOverrulesTheSameChanges(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err = conf.after(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Index: 50, Data: data})
-			var overruled *overruled
+			var rejected *rejectedChange
 			switch {
 			case c.why == "" && err != nil:
 				t.Error(err)
-			case c.why != "" && (!errors.As(err, &overruled) || !strings.Contains(err.Error(), c.why)):
-				t.Errorf("got %v, want it overruled: %s", err, c.why)
+			case c.why != "" && (!errors.As(err, &rejected) || !strings.Contains(err.Error(), c.why)):
+				t.Errorf("got %v, want it rejected: %s", err, c.why)
 			}
 		})
 	}
 }
 
-// Whatever is changed: who was a member and is none has left, and the fence
-// never sinks.
-func TestWhoIsNoMemberAnyMoreHasLeft(t *testing.T) {
+// After any change, every former member counts as departed and the fence has not fallen.
+func TestFormerMembersAreDeparted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		conf := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{name(1, 1), name(2, 1), name(3, 1)}}}
 		ever := map[ident.PeerID]bool{}
@@ -90,7 +89,7 @@ func TestWhoIsNoMemberAnyMoreHasLeft(t *testing.T) {
 			}
 			next, err := conf.after(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Index: index, Data: data})
 			if err != nil {
-				continue // overruled, or nobody would be left
+				continue // rejected, or no voter would remain
 			}
 			conf = next.conf
 			for _, member := range before.Members() {
@@ -153,8 +152,8 @@ func FuzzConfigurations(f *testing.F) {
 	})
 }
 
-// A machine that is told of its replica's removal in the middle of a run applies
-// nothing of the rest, and whoever waits for that is left to the replica.
+// A machine that applies its own removal mid-run skips the rest, and leaves those proposals to
+// the replica.
 func TestAMachineStopsAtItsRemoval(t *testing.T) {
 	m, _ := emptyMachine(t)
 	m.peer = ident.PeerID(name(2, 1))
@@ -201,10 +200,10 @@ func TestALogIsNotCutAboveTheDurableState(t *testing.T) {
 		r.Compact(0)
 		r.CompactUnpinned(0)
 		if base := r.LogBase(); base > max(durable, 1) {
-			t.Errorf("the log begins behind %d, and %d is durable", base, durable)
+			t.Errorf("the log starts after %d, and %d is durable", base, durable)
 		}
 	}
 	if r.LogBase() != 12 {
-		t.Errorf("the log begins behind %d; nothing needs what is up to 12", r.LogBase())
+		t.Errorf("the log starts after %d; nothing needs what is up to 12", r.LogBase())
 	}
 }

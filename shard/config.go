@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Config says how a group keeps time. Units are ticks.
+// Config holds the timing and batching settings of a replica.
 type Config struct {
 	ElectionTicks  int // default 10
 	HeartbeatTicks int // default 2
@@ -18,12 +18,10 @@ type Config struct {
 	// RunBytes bounds the entries that are applied at a time, unless there is only
 	// one. Default 128 KiB.
 	RunBytes int
-	// Clock is the wall clock in ms since 1970, by which a leader sets its time
-	// when it is elected. Elapsed counts ms and is never set: it says how time
-	// goes on from there. Default: Clock.
+	// Clock is the wall clock in ms since 1970; a leader reads it when elected. Elapsed is a
+	// monotonic clock in ms that advances the time from there. Default: Clock.
 	Clock, Elapsed func() uint64
-	// Latest is what the clocks of other stores allow a leader to set its shard's
-	// time to. Default: any time.
+	// Latest is the highest shard time that the clocks of other stores allow. Default: no bound.
 	Latest func() uint64
 	// Newest is the highest feature level that the replica supports. Default: that
 	// of this build. Tests set a lower one to act as an earlier release (L1).
@@ -52,7 +50,7 @@ func (c Config) withDefaults() Config {
 		c.Latest = func() uint64 { return math.MaxUint64 }
 	}
 	if c.Log == nil {
-		c.Log = quiet{}
+		c.Log = discardLogger{}
 	}
 	return c
 }

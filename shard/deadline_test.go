@@ -31,7 +31,7 @@ func TestAWriteIsNotProposedAfterItsDeadline(t *testing.T) {
 			r.VoteRecorded(v.HardState, &out)
 		}
 		for _, reply := range out.Replies {
-			r.Kept(reply, &out)
+			r.Persisted(reply, &out)
 		}
 	}
 	r.Campaign()

@@ -7,11 +7,10 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// deleteRange removes the first keys of a range. It finds them as they are at
-// this place of the log, wherever replicas cut their batches: what the engine
-// holds and what the batch has written are looked at together.
+// deleteRange removes the first keys of a range. It merges the engine with the overlay, so the
+// result does not depend on where a replica ends its batches.
 //
-// A record that has expired goes like the others but is not counted.
+// Expired records are removed but not counted.
 func (m *Machine) deleteRange(c *command.Command) (Outcome, error) {
 	limit := int(c.Number)
 	found, err := m.first(c.Key, c.Value, limit+1)
@@ -55,7 +54,7 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Its value is not needed, and would not outlive the move.
+		// The value is not needed, and is invalid once the iterator moves.
 		found = append(found, foundRecord{bytes.Clone(key), Record{Version: r.Version, Expiry: r.Expiry}})
 		stored++
 	}

@@ -1,9 +1,8 @@
 // Package shard is one Raft group: a replica that agrees with its peers on a
 // log of commands, and a machine that applies it to an ordered key space.
 //
-// It is a pure core. It starts no goroutine, reads no clock, and knows no
-// socket, file or cgo; chance enters only through etcd-raft's election jitter
-// (crypto/rand). It takes input and returns work:
+// It is a pure core: no goroutines, clocks, sockets, files or cgo. The only randomness is
+// etcd-raft's election jitter (crypto/rand). It takes input and returns work:
 //
 //	Tick, Step, Propose, Read, Applied ...  ->  Replica.Ready(*Outbox)
 //	Apply                                   ->  Machine, into an engine.Batch
@@ -11,4 +10,14 @@
 // A Replica belongs to its worker, a Machine to its applier; see kvnode/store
 // for the loops that own them and tools/simulator for the same code in virtual
 // time. Comments that name a rule (R1, P-4, ...) mean docs/recovery.md.
+//
+// Where to change what:
+//
+//	the effect of a command   apply.go; package write lists the steps for a new one
+//	stored formats            record.go, sessionlog.go
+//	batching of proposals     writes.go
+//	linearizable reads        reads.go, lease.go
+//	membership                change.go, membership.go, removal.go
+//	elections and transfers   votes.go, transfer.go, ineligible.go
+//	snapshots and compaction  snapshot.go, retention.go
 package shard

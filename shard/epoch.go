@@ -5,31 +5,31 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Epoch is the newest term of which a state knows who led in it. When a shard
-// is formed anew without some store, it matters whether that store led last
-// (R22). It travels through the log: nobody proposes but the leader, so the
-// proposer in an entry's header led in the entry's term (R4).
+// Epoch is the newest term whose leader the state knows. Recovery without some store needs to
+// know whether that store led last (R22). Only leaders propose, so the proposer in an entry's
+// header led in the entry's term (R4).
 type Epoch struct {
 	Term   uint64
 	Leader ident.PeerID
 }
 
-// unannounced reports whether the replica leads and has not put its name into
-// the log in this term.
-func (r *Replica) unannounced() bool { return r.leading != 0 && r.announced != r.leading }
+// firstEntryPending reports whether this leader has yet to propose an entry with its ID in
+// this term.
+func (r *Replica) firstEntryPending() bool {
+	return r.leaderTerm != 0 && r.firstEntryTerm != r.leaderTerm
+}
 
-// announce puts the leader's name into the log: with the first writes of its
-// term, or, if none wait, in an entry of its own. If raft does not take it now,
-// the writes to come will do.
-func (r *Replica) announce() {
-	if !r.unannounced() {
+// proposeFirstEntry puts the leader's ID into the log, with the first writes of its term or in
+// an empty entry. If raft drops it, later writes carry the ID.
+func (r *Replica) proposeFirstEntry() {
+	if !r.firstEntryPending() {
 		return
 	}
-	r.announced = r.leading
+	r.firstEntryTerm = r.leaderTerm
 	if len(r.writes.queued) > 0 {
 		return
 	}
 	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.writes.clock.now()}
-	r.writes.next++ // entries are told apart by their first number
+	r.writes.next++ // an entry is identified by its first number
 	_ = r.node.Propose(command.AppendHeader(nil, h))
 }

@@ -11,28 +11,27 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Whether a record has expired is a function of the applied state alone (R34):
-// its expiry against the shard's time, which is the greatest that an applied
-// entry carried. A clock only decides when an entry is proposed.
+// Expiry depends on the applied state alone (R34): a record's expiry is compared with the
+// shard's time, the highest time of any applied entry. A clock only decides when an entry is
+// proposed.
 //
 // The space keeps an index, in order of time, of all records that will expire:
 //
 //	'x' + expiry (u64, big endian) + user key   u64 version
 //
-// The leader finds in it what is due and proposes to Reap that.
+// The leader scans the index and proposes a Reap for each expired record.
 const expiryPrefix = 'x'
 
-// expiriesKey holds the number of entries in the index, and is absent while there
-// are none: what a space holds does not depend on how entries were cut into
-// batches.
+// expiriesKey holds the number of index entries. It is absent at zero, so that the contents of
+// a space do not depend on batch boundaries.
 var expiriesKey = []byte{metaPrefix, 'x'}
 
-// expiries is what a machine knows of the index.
+// expiries is the in-memory summary of the index.
 type expiries struct {
 	// indexed is the number of its entries, the current batch included. While it
 	// is 0, a Put need not look for one to remove.
 	indexed uint64
-	kept    uint64 // the number that the space holds
+	stored  uint64 // the number that the space holds
 	// due is no later than the first entry; no replica's state depends on it.
 	due uint64
 }
@@ -40,8 +39,7 @@ type expiries struct {
 // expired reports whether the record's time has passed.
 func (r *Record) expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
-// Expired reports whether a reader whose shard has come to time now must not
-// see the record.
+// Expired reports whether the record has expired at shard time now.
 func (r *Record) Expired(now uint64) bool { return r.expired(now) }
 
 // expiryOf is the expiry that a command asks for, 0 for none.
@@ -59,19 +57,19 @@ func (m *Machine) expiryOf(e *command.Expiry, before *Record) uint64 {
 	return 0
 }
 
-// allows reports whether an expiry may take the place of another.
+// allows reports whether w permits replacing one expiry with the other.
 func allows(w command.When, has, asked uint64) bool {
-	lasts := func(expiry uint64) uint64 { return expiry - 1 } // 0, for ever, lasts longest
+	lasts := func(expiry uint64) uint64 { return expiry - 1 } // 0 (never) wraps to the maximum
 	switch w {
 	case command.IfForever:
 		return has == 0
-	case command.IfMortal:
+	case command.IfHasTTL:
 		return has != 0
 	case command.IfLater:
 		return lasts(asked) > lasts(has)
 	case command.IfSooner:
 		return lasts(asked) < lasts(has)
-	case command.IfCutShort:
+	case command.IfExpiresSooner:
 		return has != 0 && lasts(asked) < lasts(has)
 	}
 	return true
@@ -116,17 +114,17 @@ func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	m.expiry.due = min(m.expiry.due, w.record.Expiry)
 }
 
-// keepExpiries writes the number of entries if it has changed.
-func (m *Machine) keepExpiries(b engine.Batch) {
-	if m.expiry.indexed == m.expiry.kept {
+// flushExpiryCount writes the number of entries if it has changed.
+func (m *Machine) flushExpiryCount(b engine.Batch) {
+	if m.expiry.indexed == m.expiry.stored {
 		return
 	}
-	m.expiry.kept = m.expiry.indexed
-	if m.expiry.kept == 0 {
+	m.expiry.stored = m.expiry.indexed
+	if m.expiry.stored == 0 {
 		b.Delete(m.view.Space(), expiriesKey)
 		return
 	}
-	b.Put(m.view.Space(), expiriesKey, binary.LittleEndian.AppendUint64(nil, m.expiry.kept))
+	b.Put(m.view.Space(), expiriesKey, binary.LittleEndian.AppendUint64(nil, m.expiry.stored))
 }
 
 func (m *Machine) loadExpiries() error {
@@ -137,8 +135,8 @@ func (m *Machine) loadExpiries() error {
 	if len(value) != 8 {
 		return fmt.Errorf("the number of expiries has %d bytes", len(value))
 	}
-	m.expiry.kept = binary.LittleEndian.Uint64(value)
-	m.expiry.indexed = m.expiry.kept
+	m.expiry.stored = binary.LittleEndian.Uint64(value)
+	m.expiry.indexed = m.expiry.stored
 	return nil
 }
 
@@ -156,8 +154,8 @@ func (m *Machine) NextDue() uint64 {
 // MaxReap bounds the records that one command reaps.
 const MaxReap = 256
 
-// Due makes the command that reaps what has expired by now, as the index tells
-// it; nil if there is nothing. It must not be called while a batch is open.
+// Due returns a command that reaps the records expired by now, or nil if there are none. It
+// must not be called while a batch is open.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if err := m.load(); err != nil {
 		return nil, err

@@ -91,7 +91,7 @@ func applyAll(t *testing.T, apart bool, entries ...[]byte) (string, error) {
 		if !apart && i+1 < len(entries) {
 			continue
 		}
-		if err := m.Keep(b); err != nil {
+		if err := m.Flush(b); err != nil {
 			t.Fatal(err)
 		}
 		if err := e.Commit(b, false); err != nil {

@@ -12,7 +12,7 @@ import (
 // In one turn a vote makes A lead in term 6, and B's answer to a heartbeat of
 // A's term 5 arrives, which only tells of term 6. It must not be taken for an
 // answer that agrees up to index 0.
-func TestAnAnswerThatOnlyTellsOfATermSendsNobodyBack(t *testing.T) {
+func TestATermOnlyResponseDoesNotResetProgress(t *testing.T) {
 	a, b, c := ident.NewPeerID(1, 1, 1), ident.NewPeerID(2, 1, 1), ident.NewPeerID(3, 1, 1)
 	conf := Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(a), uint64(b), uint64(c)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
@@ -26,7 +26,7 @@ func TestAnAnswerThatOnlyTellsOfATermSendsNobodyBack(t *testing.T) {
 		for range 6 {
 			r.Ready(&out)
 			for _, reply := range out.Replies {
-				r.Kept(reply, &out)
+				r.Persisted(reply, &out)
 			}
 			for _, v := range out.Votes {
 				r.VoteRecorded(v.HardState, &out)

@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// follow takes note of a new leader. Whatever this replica owed its clients as
-// a leader is settled: what stands in the log may yet take effect.
+// follow handles a leader change. A deposed leader fails its pending requests; writes in the
+// log may still take effect.
 func (r *Replica) follow(leader ident.PeerID) {
 	r.leader = leader
 	if leader != 0 {
-		r.departure.heir = 0
+		r.departure.transferee = 0
 	}
 	if leader != r.id {
 		r.stepDown()
@@ -23,19 +23,19 @@ func (r *Replica) follow(leader ident.PeerID) {
 	r.lead(r.node.BasicStatus().Term)
 }
 
-// lead begins a leadership, or goes on with it.
+// lead starts or continues leading in term.
 func (r *Replica) lead(term uint64) {
-	if term != r.leading {
+	if term != r.leaderTerm {
 		r.writes.clock.begin()
 	}
-	r.leading = term
+	r.leaderTerm = term
 	r.lease.begin()
 }
 
-// checkTerm guards against a leadership that was lost and regained between two
-// looks: its rounds are not this one's.
+// checkTerm steps down if leadership was lost and regained since the last check: the pending
+// rounds belong to the old term.
 func (r *Replica) checkTerm() {
-	if r.leading == 0 || r.leading == r.node.BasicStatus().Term {
+	if r.leaderTerm == 0 || r.leaderTerm == r.node.BasicStatus().Term {
 		return
 	}
 	r.stepDown()
@@ -45,17 +45,17 @@ func (r *Replica) checkTerm() {
 }
 
 func (r *Replica) stepDown() {
-	r.leading = 0
-	r.notices = notices{}
+	r.leaderTerm = 0
+	r.commitUpdates = commitUpdates{}
 	r.lease.end()
-	r.departure.ticks, r.departure.wanted = 0, 0
+	r.departure.ticks, r.departure.target = 0, 0
 	r.writes.abandon(r.lost(), r.notLeader())
 	r.reads.abandon(r.notLeader())
 }
 
-// Close settles everything that waits for this replica.
+// Close fails all pending requests.
 func (r *Replica) Close(why *kvpb.ErrorDetail) {
-	r.leading = 0
+	r.leaderTerm = 0
 	r.lease.end()
 	r.writes.abandon(r.lost(), why)
 	r.reads.abandon(why)
@@ -70,14 +70,13 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 	}
 }
 
-// hint names the leader as raft knows it at this moment: r.leader is of the last
-// turn, and its name beside the term of a vote since would be a lie that routers
-// believe until that term ends. One who hands its leadership over names the heir,
-// in no term, for the heir may not win it.
+// hint returns raft's current leader. r.leader dates from the last Ready; paired with a newer
+// term it would mislead routers until that term ends. During a transfer the hint is the
+// transferee with term 0, because it may lose the election.
 func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {
-		leader, term = r.heir(), 0
+		leader, term = r.transferee(), 0
 	}
 	if leader == 0 {
 		return nil

@@ -38,9 +38,9 @@ func TestAFormerLeaderIsNotNamedForTheTermOfItsSuccessor(t *testing.T) {
 	}
 }
 
-// Who gives its leadership away names the heir from the first refusal on, and
-// still when it has stepped down; but for no term, which another may win.
-func TestTheHeirIsNamedForNoTerm(t *testing.T) {
+// A transferring leader hints at the transferee, also after stepping down, but with term 0:
+// another replica may win.
+func TestATransfereeHintHasNoTerm(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 11})
@@ -65,9 +65,8 @@ func TestTheHeirIsNamedForNoTerm(t *testing.T) {
 	}
 }
 
-// While a leadership is handed over writes are refused, so it is not offered to
-// who would have to catch up first.
-func TestNoLeadershipIsOfferedToWhoIsFarBehind(t *testing.T) {
+// Writes are refused during a transfer, so a lagging follower is not a valid target.
+func TestNoTransferToALaggingFollower(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	for index := uint64(13); index < 13+2*maxLag; index++ {
@@ -89,7 +88,7 @@ func TestNoLeadershipIsOfferedToWhoIsFarBehind(t *testing.T) {
 
 // One that has all of the log, and does not hear its leader any more, would never
 // hear that it is to lead.
-func TestNoLeadershipIsOfferedToWhoDoesNotAnswer(t *testing.T) {
+func TestNoTransferToAnUnresponsiveFollower(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	for range 2 * x.changeHoldTicks {

@@ -5,24 +5,22 @@ import (
 	"time"
 )
 
-// A leader with a lease serves reads without asking anybody (R16, R17).
+// A leader with a lease serves reads without a quorum round (R16, R17).
 //
-// Whoever confirms a read round has heard its leader after the round was sent,
-// and votes for nobody else for an election timeout. So from the moment of
-// sending, and not of the answer, nobody else can be elected for as long as the
-// fastest of their clocks takes for that: less a tick, because the first one
-// may come at once, and less what clocks may differ in their rates.
+// A follower that confirms a read round heard its leader after the round was sent, and grants
+// no vote for an election timeout. The lease therefore starts when the round is sent, not when
+// it is answered. It lasts an election timeout, minus one tick (the first may come at once),
+// minus the allowed clock drift.
 //
-// Not that of etcd-raft, whose leader looks once per election timeout whether
-// it was heard at all, and so believes in itself for up to two (P-12).
+// etcd-raft's own lease is unsafe: its leader checks the quorum once per election timeout, so
+// it can outlast its quorum by up to two (P-12).
 
 // Instant is a reading of one store's clock, in ns. It means nothing to others.
 type Instant int64
 
 // LeaseConfig says how a leader's time is measured.
 type LeaseConfig struct {
-	// Now reads a clock that never stands still, not even while the machine
-	// sleeps. Nil: there are no leases.
+	// Now reads a monotonic clock that also advances during suspend. Nil disables leases.
 	Now func() Instant
 	// Tick is the least time between two ticks of any replica of the group, by
 	// its own store's clock.
@@ -36,24 +34,21 @@ func (c *LeaseConfig) length(electionTicks int) Instant {
 	return Instant(electionTicks-1) * Instant(c.Tick) / driftParts * (driftParts - 1)
 }
 
-// Lease is the right of a leader to show its state. It belongs to one
-// leadership: a later one of the same replica has another.
+// Lease is a leader's right to serve reads locally. Each term has its own.
 type Lease struct {
-	// Moved by the worker, loaded by readers.
+	// Written by the worker, loaded by readers.
 	until atomic.Int64
 }
 
-// Holds reports whether nobody else can have been elected before now. It must
-// be asked after the value was read, with a time read after that: whoever
-// stood still in between must not answer.
+// Holds reports whether no other leader can have been elected before now. Read the value
+// first, then the clock, then call Holds: the process may pause in between.
 func (l *Lease) Holds(now Instant) bool { return now < Instant(l.until.Load()) }
 
-// leasing is a replica's part in leases.
+// leasing is a replica's lease state.
 type leasing struct {
 	now    func() Instant
 	length Instant
-	// current is that of this leadership; nil while the replica does not lead,
-	// and from a transfer on.
+	// current is this term's lease; nil on a follower and once a transfer has started.
 	current *Lease
 	// renew asks for a round though no read waits for it.
 	renew bool
@@ -65,7 +60,7 @@ func newLeasing(c LeaseConfig, electionTicks int) leasing {
 
 func (l *leasing) on() bool { return l.now != nil }
 
-// begin makes the lease of a new leadership. It holds from the first round on.
+// begin creates the lease of a new term. The first confirmed round makes it valid.
 func (l *leasing) begin() {
 	l.end()
 	if l.on() {
@@ -73,8 +68,8 @@ func (l *leasing) begin() {
 	}
 }
 
-// end takes the lease back for the rest of the term. What depends on that, such
-// as a vote of this replica or a request to take over, must leave later.
+// end revokes the lease for the rest of the term. Call it before sending a vote or a
+// MsgTimeoutNow.
 func (l *leasing) end() {
 	if l.current != nil {
 		l.current.until.Store(0)
@@ -82,7 +77,7 @@ func (l *leasing) end() {
 	l.current, l.renew = nil, false
 }
 
-// sending is the time at which a round leaves, or a little earlier.
+// sending returns a time no later than that at which the round is sent.
 func (l *leasing) sending() Instant {
 	if l.current == nil {
 		return 0
@@ -91,8 +86,8 @@ func (l *leasing) sending() Instant {
 	return l.now()
 }
 
-// extend takes in that a quorum heard a round of this leadership, and that all
-// is applied that was committed then, an entry of its term among it.
+// extend renews the lease. A quorum must have confirmed a round of this term, and its commit
+// index, which covers an entry of this term, must be applied.
 func (l *leasing) extend(sent Instant) {
 	if l.current != nil && sent != 0 {
 		l.current.until.Store(max(l.current.until.Load(), int64(sent+l.length)))
@@ -100,11 +95,11 @@ func (l *leasing) extend(sent Instant) {
 	}
 }
 
-// readUnderLease hands out the queued reads, if the lease holds: the state has
-// all that was ever acknowledged, because it was acknowledged here, or before
-// this leader's term began. Whoever serves them asks the lease again.
+// readUnderLease releases the queued reads if the lease holds. The state has every
+// acknowledged write, since each was acknowledged here or before this term. The reader checks
+// the lease again.
 //
-// While reads come, a round renews the lease in time; none does for itself.
+// Only reads trigger a renewal; an idle lease expires.
 func (r *Replica) readUnderLease(out *Outbox) {
 	l, q := &r.lease, &r.reads
 	if l.current == nil || len(q.queued) == 0 {

@@ -40,7 +40,7 @@ func (x *alone) turn() (said []raftpb.Message) {
 		var out Outbox
 		x.Ready(&out)
 		for _, reply := range out.Replies {
-			x.Kept(reply, &out)
+			x.Persisted(reply, &out)
 		}
 		for _, v := range out.Votes {
 			x.VoteRecorded(v.HardState, &out)
@@ -136,7 +136,7 @@ func TestALeaseIsRenewedOnlyWhileReadsCome(t *testing.T) {
 	}
 	x.now += Instant(5 * time.Second)
 	if x.turn(); x.HasWork() {
-		t.Error("a lease is renewed though nobody reads")
+		t.Error("a lease is renewed without reads")
 	}
 	q, round := x.read()
 	if q.Lease == nil || round == nil {
@@ -169,9 +169,8 @@ func TestALeaseEndsWithTheTransferOfItsLeadershipForGood(t *testing.T) {
 	}
 }
 
-// The leader's lease rests on the silence of a follower. An old request of the
-// follower's own for votes is answered late, by one who tells of a later term,
-// and etcd-raft forgets that there is a leader.
+// The lease relies on a follower not voting. A late response to the follower's old vote
+// request carries a later term, which makes etcd-raft forget the leader.
 func TestAPromiseOutlivesTheNewsOfALaterTerm(t *testing.T) {
 	x := newAlone(t)
 	asks := raftpb.Message{Type: raftpb.MsgVote, From: uint64(x.b), Term: 7, LogTerm: 9, Index: 20}

@@ -63,7 +63,7 @@ func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
 	var entries []raftpb.Entry
 	var formats []byte
 	for len(w.queued) > 0 {
-		proposals, _, bytes := w.take()
+		proposals, _, bytes := w.nextBatch()
 		data := encodeEntry(command.Header{Proposer: 1, Count: len(proposals)}, proposals, bytes)
 		entries, formats = append(entries, raftpb.Entry{Data: data}), append(formats, data[0])
 	}

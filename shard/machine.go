@@ -26,17 +26,17 @@ type Machine struct {
 	view  engine.View
 
 	// Nothing is applied beyond the change by which peer left the group (R23).
-	state    State
-	conf     Configuration
-	overlay  overlay
-	expiry   expiries
-	sessions sessions
-	made     int    // bytes of the values that the entry's commands made, even if taken back
-	told     int    // bytes of former values among their outcomes
-	loaded   bool   // what is kept beside the state has been read
-	changed  bool   // conf, since it was kept
-	key      []byte // scratch
-	value    []byte // scratch
+	state         State
+	conf          Configuration
+	overlay       overlay
+	expiry        expiries
+	sessions      sessions
+	bytesWritten  int    // of values by the current entry, even if rolled back
+	bytesReturned int    // of previous values in the current entry's outcomes
+	loaded        bool   // expiries and sessions have been read
+	changed       bool   // conf has changed since the last Flush
+	key           []byte // scratch
+	value         []byte // scratch
 }
 
 // Apply is a run of committed entries on its way to the machine, with the
@@ -47,13 +47,12 @@ type Apply struct {
 	Bound   []Bound
 	Relief  Relief // may be nil
 
-	// changes are the configurations that the machine came to, in order.
+	// changes are the configurations that the run produced, in order.
 	changes []reconfigured
-	// beyond are the proposals of entries behind the one that removed the
-	// replica: it will not see what they come to.
+	// beyond are the proposals after the replica's removal. It never learns their outcome.
 	beyond []Bound
 	reply  []raftpb.Message // to the replica, once the run is applied
-	time   uint64           // the shard's, behind the run
+	time   uint64           // the shard's time after the run
 	newest level.Level      // of the replica's Config; zero: that of this build
 }
 
@@ -63,13 +62,13 @@ type Bound struct {
 	Proposals []*Proposal // in the order of the entry's commands
 }
 
-// Relief keeps and commits what a machine has come to, and tells it so, when that has
-// become much amidst a run.
+// Relief flushes and commits a machine whose overlay has grown large in the middle of a run,
+// and calls Committed.
 type Relief interface{ Relieve(m *Machine) error }
 
-// MaxEffects bounds the values that an entry makes, as far as its commands tell, and
-// from when on those of a machine are committed before it goes on. A few bytes can
-// make megabytes, on all replicas, and again after each start.
+// MaxEffects bounds the estimated output of an entry, and is the overlay size that forces a
+// commit. A command of a few bytes can write megabytes, on every replica and again after each
+// restart.
 const MaxEffects = 16 << 20
 
 // Bytes is the size of the entries' data.
@@ -108,8 +107,8 @@ func (m *Machine) Space() engine.Space { return m.view.Space() }
 // Close releases the view.
 func (m *Machine) Close() { m.view.Release() }
 
-// Apply does the commands of a run and sets the outcomes of its proposals. Behind the
-// last run of a batch comes Keep. An error is a fault: the store must stop.
+// Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
+// after the last run of a batch. An error is a fault: the store must stop.
 func (m *Machine) Apply(run *Apply) error {
 	if err := m.load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
@@ -142,13 +141,12 @@ func (m *Machine) Apply(run *Apply) error {
 	return nil
 }
 
-// Keep adds to the batch what the machine has come to, its data and all beside (R3):
-// once, however many runs it has applied.
-func (m *Machine) Keep(b engine.Batch) error {
+// Flush adds the data and metadata of all applied runs to the batch (R3).
+func (m *Machine) Flush(b engine.Batch) error {
 	m.flushAll(b)
 	b.Put(m.view.Space(), stateKey, m.state.encode())
-	m.keepExpiries(b)
-	m.keepSessions(b)
+	m.flushExpiryCount(b)
+	m.flushSessions(b)
 	if !m.changed {
 		return nil
 	}
@@ -161,8 +159,8 @@ func (m *Machine) Keep(b engine.Batch) error {
 	return nil
 }
 
-// load reads what the space keeps beside the state. The applier does it when it
-// first applies, because nobody else may wait for the engine.
+// load reads expiries and sessions on first use, because only the applier may block on the
+// engine.
 func (m *Machine) load() error {
 	if m.loaded {
 		return nil
@@ -177,11 +175,11 @@ func (m *Machine) load() error {
 	return nil
 }
 
-// reconfigure takes the machine to the configuration that an entry makes.
+// reconfigure applies a configuration change entry.
 func (m *Machine) reconfigure(e *raftpb.Entry, run *Apply) error {
 	next, err := m.conf.after(e)
-	var overruled *overruled
-	if errors.As(err, &overruled) {
+	var rejected *rejectedChange
+	if errors.As(err, &rejected) {
 		return nil
 	}
 	if err != nil {
@@ -192,7 +190,7 @@ func (m *Machine) reconfigure(e *raftpb.Entry, run *Apply) error {
 	return nil
 }
 
-// raiseFence takes note of a fence that orders must not stand behind.
+// raiseFence applies a fence. Changes with a lower one are rejected from then on.
 func (m *Machine) raiseFence(f Fence, run *Apply) {
 	if m.conf.Fence.Less(f) {
 		m.conf.Fence, m.changed = f, true
@@ -219,7 +217,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Apply, proposals []*Proposal)
 			return err
 		}
 	}
-	m.sessions.writes, m.made, m.told = h.Count, 0, 0
+	m.sessions.writes, m.bytesWritten, m.bytesReturned = h.Count, 0, 0
 	if err == nil {
 		m.state.Time = max(m.state.Time, h.Time)
 		m.state.Epoch = Epoch{Term: e.Term, Leader: h.Proposer}
@@ -237,7 +235,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Apply, proposals []*Proposal)
 			m.raiseFence(c.Fence, run)
 			continue
 		}
-		outcome, err := m.once(&c, e.Index)
+		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
 			return err
 		}
@@ -245,9 +243,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Apply, proposals []*Proposal)
 			proposals[n].Outcome = outcome
 		}
 	}
-	m.sessions.settle(m.state.Time)
-	// What cannot be decoded has no effect, on any replica; its proposer made
-	// it, so it can only be damage in memory before it was proposed.
+	m.sessions.finishEntry(m.state.Time)
+	// A malformed entry has no effect on any replica. It can only result from memory corruption in
+	// the proposer.
 	invariant.True(len(proposals) == 0 || len(proposals) == n,
 		"shard %v, entry %d: %d proposals wait for %d commands (%v)", m.shard, e.Index, len(proposals), n, d.Err())
 	return nil

@@ -100,7 +100,7 @@ func (h *harness) commit() {
 	if held != h.machine.overlay.bytes {
 		h.t.Fatalf("the batch holds %d bytes of values and counts %d", held, h.machine.overlay.bytes)
 	}
-	if err := h.machine.Keep(h.batch); err != nil {
+	if err := h.machine.Flush(h.batch); err != nil {
 		h.t.Fatal(err)
 	}
 	if err := h.engine.Commit(h.batch, false); err != nil {

@@ -17,31 +17,29 @@ import (
 // the replica then makes etcd-raft do the same, and asserts that both agree
 // (R37).
 
-// Configuration is the group's membership, the index that made it, and what
-// orders can no longer undo.
+// Configuration is the group's membership, the index of the entry that set it, and the state
+// needed to reject stale changes.
 type Configuration struct {
 	Index uint64
 	raftpb.ConfState
-	// Fence is the greatest that was applied: orders under a lesser one change
-	// nothing.
+	// Fence is the highest applied fence. Changes with a lower one are rejected.
 	Fence Fence
-	// Departed are the names that left, of each store the greatest, ascending.
+	// Departed holds the highest removed ID of each store, ascending.
 	Departed []ident.PeerID
 }
 
 // Joint reports whether two majorities are needed.
 func (c *Configuration) Joint() bool { return len(c.VotersOutgoing) > 0 }
 
-// Votes reports whether the name is a voter, the outgoing half left aside.
+// Votes reports whether id is a voter, ignoring the outgoing half.
 func (c *Configuration) Votes(id ident.PeerID) bool { return slices.Contains(c.Voters, uint64(id)) }
 
-// Has reports whether the name is a voter or a learner of a settled
-// configuration.
+// Has reports whether id is a voter or learner and the configuration is not joint.
 func (c *Configuration) Has(id ident.PeerID) bool {
 	return !c.Joint() && (c.Votes(id) || slices.Contains(c.Learners, uint64(id)))
 }
 
-// Members are all names that take part in any way, each once, ascending.
+// Members returns the distinct replica IDs in any role, ascending.
 func (c *Configuration) Members() []ident.PeerID {
 	var members []ident.PeerID
 	for _, ids := range [][]uint64{c.Voters, c.VotersOutgoing, c.Learners, c.LearnersNext} {
@@ -53,8 +51,8 @@ func (c *Configuration) Members() []ident.PeerID {
 	return slices.Compact(members)
 }
 
-// after returns the change that an entry makes. An *overruled error says that
-// it makes none; any other is a fault.
+// after computes the result of a change entry. A *rejectedChange error means no effect; any
+// other error is a fault.
 func (c *Configuration) after(e *raftpb.Entry) (reconfigured, error) {
 	var change raftpb.ConfChangeV2
 	if e.Type != raftpb.EntryConfChangeV2 {
@@ -63,7 +61,7 @@ func (c *Configuration) after(e *raftpb.Entry) (reconfigured, error) {
 	if err := change.Unmarshal(e.Data); err != nil {
 		return reconfigured{}, fmt.Errorf("read the change of the configuration: %w", err)
 	}
-	plan, err := c.judge(&change)
+	plan, err := c.validate(&change)
 	if err != nil {
 		return reconfigured{}, err
 	}
@@ -79,7 +77,7 @@ func (c *Configuration) after(e *raftpb.Entry) (reconfigured, error) {
 	return reconfigured{&change, next}, nil
 }
 
-// changed is what etcd-raft makes of the members.
+// changed computes the next ConfState with etcd-raft's own code.
 func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raftpb.ConfState, error) {
 	trk := tracker.MakeProgressTracker(1, 0)
 	changer := confchange.Changer{Tracker: trk, LastIndex: index}
@@ -108,9 +106,9 @@ type reconfigured struct {
 	conf   Configuration
 }
 
-// reconfigure makes etcd-raft follow the machine. Of what was overruled it
-// never hears, as it demands; nor of what was applied while the replica switches
-// to a later state, whose configuration it has already.
+// reconfigure passes applied changes to etcd-raft. It omits rejected changes, as raft
+// requires, and those applied during a snapshot install, because raft already has the
+// snapshot's configuration.
 func (r *Replica) reconfigure(changes []reconfigured) {
 	for i := range changes {
 		c := &changes[i]
@@ -123,22 +121,20 @@ func (r *Replica) reconfigure(changes []reconfigured) {
 	}
 }
 
-// Joined reports whether the replica is a member of a settled configuration.
-// Until it is, its store keeps asking the others to take it in.
+// Joined reports whether the replica is a member of a non-joint configuration. Until then its
+// store keeps sending join requests.
 func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 
 // Configuration is the applied one.
 func (r *Replica) Configuration() Configuration { return r.conf }
 
-// Join asks this replica to take a new name into the group, in place of its
-// store's former one, which is dead by construction. It does so if it leads;
-// otherwise it does nothing, for the newcomer asks everybody and asks again.
+// Join proposes to replace a store's former replica ID, which is dead by construction, with a
+// new one. Followers ignore it: the newcomer asks all members and retries.
 //
-// One joint change adds the new name and removes the dead one. It commits with
-// the majority that survives, before the newcomer has received an entry, and a
-// voter that lags is never worse than one that is dead (R7).
+// One joint change adds the new ID and removes the dead one. The surviving majority commits it
+// before the newcomer has any entry; a lagging voter is never worse than a dead one (R7).
 func (r *Replica) Join(newcomer ident.PeerID) {
-	if r.leading == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
+	if r.leaderTerm == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
 		return
 	}
 	if changes := r.conf.replacement(newcomer); len(changes) > 0 {
@@ -146,9 +142,8 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 	}
 }
 
-// replacement is the change that puts newcomer in its store's place; empty if
-// it must not: the store has no place here, or the name is not newer than one
-// that has been a member. A name that left never returns (R7a).
+// replacement is the change that replaces the replica of newcomer's store. It is empty if the
+// store has no member or the ID is not newer: a removed ID never returns (R7a).
 func (c *Configuration) replacement(newcomer ident.PeerID) []raftpb.ConfChangeSingle {
 	var changes []raftpb.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode
@@ -175,20 +170,19 @@ func (c *Configuration) replacement(newcomer ident.PeerID) []raftpb.ConfChangeSi
 // success shows only in the applied configuration.
 func (r *Replica) propose(change raftpb.ConfChangeV2) {
 	r.changeHold = r.changeHoldTicks
-	// What raft refuses now is asked again.
+	// A dropped proposal is requested again.
 	_ = r.node.ProposeConfChange(change)
 }
 
-// settle leaves a joint configuration that nobody else leaves: etcd-raft
-// proposes that only when it applies something, and drops it during a transfer
-// (P-8).
-func (r *Replica) settle() {
+// maybeLeaveJoint leaves a stuck joint configuration. etcd-raft proposes that only when it
+// applies something, and drops it during a transfer (P-8).
+func (r *Replica) maybeLeaveJoint() {
 	r.fenceHold = max(0, r.fenceHold-1)
 	if r.changeHold > 0 {
 		r.changeHold--
 		return
 	}
-	if r.leading != 0 && r.conf.Joint() {
+	if r.leaderTerm != 0 && r.conf.Joint() {
 		r.propose(raftpb.ConfChangeV2{})
 	}
 }

@@ -82,7 +82,7 @@ func drawWrite(t *rapid.T, kind command.Kind, sequence uint64) command.Command {
 	case command.Increment:
 		c.Number = rapid.SampledFrom([]int64{1, -3, math.MaxInt64, math.MinInt64}).Draw(t, "delta")
 	case command.Expire:
-		c.When = command.When(rapid.IntRange(0, int(command.IfCutShort)).Draw(t, "when"))
+		c.When = command.When(rapid.IntRange(0, int(command.IfExpiresSooner)).Draw(t, "when"))
 	}
 	if kind == command.SetRange {
 		c.Number = rapid.SampledFrom([]int64{0, 1, 5, command.MaxValue - 20}).Draw(t, "offset")
@@ -256,9 +256,9 @@ func (m *model) expire(c *command.Command, before *Record, was Record) Outcome {
 		return float64(e)
 	}
 	allowed := map[command.When]bool{
-		command.Always: true, command.IfForever: was.Expiry == 0, command.IfMortal: was.Expiry != 0,
+		command.Always: true, command.IfForever: was.Expiry == 0, command.IfHasTTL: was.Expiry != 0,
 		command.IfLater: end(asked) > end(was.Expiry), command.IfSooner: end(asked) < end(was.Expiry),
-		command.IfCutShort: was.Expiry != 0 && end(asked) < end(was.Expiry),
+		command.IfExpiresSooner: was.Expiry != 0 && end(asked) < end(was.Expiry),
 	}[c.When]
 	if before == nil || !allowed {
 		return Outcome{Expiry: was.Expiry}

@@ -9,11 +9,10 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// What commands compute is the same on every machine and in every build:
-// integers of 64 bits, and floats in software.
+// Arithmetic is identical on every platform and build: 64-bit integers and software floats.
 
-// addInteger adds to the decimal integer in a value. It must stand there as it
-// would be written: to "+5", "007" and "-0" nothing is added, as Redis does.
+// addInteger adds to the decimal integer in a value. Like Redis it accepts only the canonical
+// form, not "+5", "007" or "-0".
 func addInteger(value []byte, exists bool, delta int64) ([]byte, int64, Refusal) {
 	sum := int64(0)
 	if exists {
@@ -30,8 +29,8 @@ func addInteger(value []byte, exists bool, delta int64) ([]byte, int64, Refusal)
 	return strconv.AppendInt(nil, sum, 10), sum, 0
 }
 
-// overwrite puts a part into a value, which grows with zero bytes if it is too
-// short. The value is never changed in place: others may hold it.
+// overwrite returns a copy of value with part at the offset, zero-padded if needed. The
+// original may be shared.
 func overwrite(value []byte, at int, part []byte) ([]byte, Refusal) {
 	length := max(len(value), at+len(part))
 	if length > command.MaxValue {
@@ -47,7 +46,7 @@ func overwrite(value []byte, at int, part []byte) ([]byte, Refusal) {
 // Redis computes with on most machines, so that answers are alike.
 const (
 	floatBits        = 64
-	floatDigits      = 17    // behind the point
+	floatDigits      = 17    // after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
 	maxFloatPower    = 5000  // of ten, in a text
 	// maxFloatText is more than formatFloat ever writes, so that whatever was
@@ -75,8 +74,8 @@ func addFloat(value []byte, exists bool, delta []byte) ([]byte, Refusal) {
 	return []byte(formatFloat(sum)), 0
 }
 
-// parseFloat reads a decimal number as strtold does, but for hexadecimal ones,
-// infinities and what lies out of range. The detour over a fraction rounds once.
+// parseFloat parses like strtold, but rejects hexadecimal, infinite and out-of-range numbers.
+// Parsing as a fraction first rounds only once.
 func parseFloat(text string) (*big.Float, bool) {
 	if len(text) > maxFloatText || !isDecimal(text) {
 		return nil, false
@@ -95,8 +94,7 @@ func parseFloat(text string) (*big.Float, bool) {
 	return f, f.MantExp(nil) <= maxFloatExponent
 }
 
-// isDecimal reports whether a text is a sign, digits with at most one point,
-// and an exponent; all but the digits may lack.
+// isDecimal reports whether text is digits with an optional sign, point and exponent.
 func isDecimal(text string) bool {
 	mantissa, exponent, scientific := strings.Cut(strings.ToLower(text), "e")
 	whole, part, _ := strings.Cut(unsigned(mantissa), ".")
@@ -115,7 +113,7 @@ func unsigned(s string) string {
 	return s
 }
 
-// formatFloat writes at most 17 digits behind the point and no zeros at the end.
+// formatFloat writes at most 17 decimal places, without trailing zeros.
 func formatFloat(f *big.Float) string {
 	text := f.Text('f', floatDigits)
 	text = strings.TrimRight(text, "0")

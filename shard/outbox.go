@@ -11,28 +11,28 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Outbox is what one turn of many replicas asks of their store. The order
-// binds: Frames are written before any of Sends leaves and before Ready is
-// called again, and Replies are handed back when Frames count.
+// Outbox is the work that replicas hand to their store. Order matters: Frames are written
+// before any of Sends is sent and before the next Ready, and Replies go to Persisted once
+// Frames are persisted.
 type Outbox struct {
 	Frames []raftlog.Frame
 	Sends  []Message
-	// Replies promise what is in Frames.
+	// Replies acknowledge the contents of Frames.
 	Replies []Reply
-	// Votes must outlive the machine before VoteRecorded is called; until then
-	// the replica holds back what depends on them.
+	// Votes must be synced to disk before VoteRecorded is called. Until then the replica holds
+	// back dependent messages.
 	Votes   []Vote
 	Applies []Apply
 	// Reads are confirmed and covered by the applied state.
 	Reads []*Read
-	// Snapshots are MsgSnap for followers that the log no longer reaches. Their
-	// state travels beside Raft, and SnapshotSent says how that went.
+	// Snapshots are MsgSnap for followers that need compacted entries. The data is sent outside
+	// Raft; SnapshotSent reports the result.
 	Snapshots []Message
-	// Installs are staged states to switch to, once the replica's earlier
-	// Applies are done; Installed tells that it has happened.
+	// Installs are staged snapshots to install after the replica's earlier Applies. Installed
+	// reports completion.
 	Installs []Install
-	// Useless are staged states that Raft had no use for.
-	Useless []*Staged
+	// Discarded are staged snapshots that Raft ignored.
+	Discarded []*Staged
 }
 
 // Message is a Raft message with what its receiver checks before Raft sees it
@@ -43,11 +43,11 @@ type Message struct {
 	raftpb.Message
 }
 
-// Reply is what a replica says once its log is kept: in memory at once, on a
-// disk when it is synced (R31). Replies go back in the order in which they came.
+// Reply holds the messages that wait until the log is persisted: at once in memory, after the
+// sync on disk (R31). Replies must be handed back in order.
 type Reply struct {
 	Replica  *Replica
-	node     *raft.RawNode // whose messages they are
+	node     *raft.RawNode // that produced the messages
 	messages []raftpb.Message
 }
 
@@ -57,8 +57,7 @@ type Vote struct {
 	HardState raftpb.HardState
 }
 
-// Drop takes out everything that comes from a replica which is about to be
-// closed. Nobody is to hear anything more of it.
+// Drop removes all output of a replica that is about to be closed.
 func (o *Outbox) Drop(r *Replica) {
 	o.Frames = slices.DeleteFunc(o.Frames, func(f raftlog.Frame) bool { return f.Peer == r.id })
 	o.Sends = slices.DeleteFunc(o.Sends, func(m Message) bool { return m.From == uint64(r.id) })
@@ -73,7 +72,7 @@ func (o *Outbox) Drop(r *Replica) {
 	})
 	o.Installs = slices.DeleteFunc(o.Installs, func(i Install) bool {
 		if i.Replica == r {
-			o.Useless = append(o.Useless, i.Staged)
+			o.Discarded = append(o.Discarded, i.Staged)
 		}
 		return i.Replica == r
 	})
@@ -83,5 +82,5 @@ func (o *Outbox) Drop(r *Replica) {
 func (o *Outbox) Reset() {
 	o.Frames, o.Sends, o.Replies, o.Votes = spare.Reset(o.Frames), spare.Reset(o.Sends), spare.Reset(o.Replies), spare.Reset(o.Votes)
 	o.Applies, o.Reads = spare.Reset(o.Applies), spare.Reset(o.Reads)
-	o.Snapshots, o.Installs, o.Useless = spare.Reset(o.Snapshots), spare.Reset(o.Installs), spare.Reset(o.Useless)
+	o.Snapshots, o.Installs, o.Discarded = spare.Reset(o.Snapshots), spare.Reset(o.Installs), spare.Reset(o.Discarded)
 }

@@ -1,33 +1,33 @@
 package shard
 
-// overlay is what the commands of the current batch have written. Most batches
-// are never read, so the index is built when the first command asks.
+// overlay holds the writes of the current batch. Most batches are never read, so the index is
+// built on the first lookup.
 //
-// A command that looks at a key before it writes there takes the place of a great
-// value that the batch wrote before: many small changes of it are one write.
+// A read-modify-write replaces a large value written earlier in the batch, so many small
+// changes to it cost one engine write.
 type overlay struct {
 	written []write
 	mark    int            // where the writes of the current command begin
-	index   map[string]int // key -> its last place in written
+	index   map[string]int // key -> its last position in written
 	indexed int            // how much of written the index covers
 	bytes   int            // of the values
 }
 
-// write is what a command does to one key. Each counts in the versions.
+// write is one change to one key. Each consumes a version.
 type write struct {
 	key     []byte // in the entry
 	record  Record
 	deleted bool
-	// former is the expiry of the record that it takes the place of, 0 if none.
+	// former is the expiry of the overwritten record, 0 if none.
 	former uint64
-	// before is the place of the write that this one replaces, counted from 1.
+	// before is the 1-based position of the write that this one replaces.
 	before   int
 	replaced bool
 }
 
 // add appends a write.
 func (o *overlay) add(w write) {
-	if o.indexed == len(o.written) { // the command has looked
+	if o.indexed == len(o.written) { // the command has read from the overlay
 		if at, ok := o.index[string(w.key)]; ok {
 			w.before = at + 1
 		}
@@ -35,11 +35,11 @@ func (o *overlay) add(w write) {
 	o.written = append(o.written, w)
 	o.bytes += len(w.record.Value)
 	if w.before > o.mark {
-		o.replace(len(o.written) - 1) // both stay or are taken back
+		o.replace(len(o.written) - 1) // both are accepted or rolled back together
 	}
 }
 
-// accept ends a command whose writes stay.
+// accept ends a command that was not rolled back.
 func (o *overlay) accept() {
 	for at := o.mark; at < len(o.written); at++ {
 		if o.written[at].before > 0 {
@@ -49,15 +49,15 @@ func (o *overlay) accept() {
 	o.mark = len(o.written)
 }
 
-// greatBytes is from when on a value is let go: a thousand lesser ones, as an entry may
-// make of them, do no harm.
-const greatBytes = 64 << 10
+// largeValueBytes is the size from which an overwritten value is dropped. A thousand smaller
+// ones, as one entry may produce, are harmless.
+const largeValueBytes = 64 << 10
 
-// replace lets go of what the write at a place takes the place of, if it is great.
+// replace drops the value that the write at this position overwrites, if it is large.
 func (o *overlay) replace(at int) {
 	w := &o.written[at]
 	former := &o.written[w.before-1]
-	if !former.replaced && len(former.record.Value) < greatBytes {
+	if !former.replaced && len(former.record.Value) < largeValueBytes {
 		return
 	}
 	w.former = former.former
@@ -65,8 +65,7 @@ func (o *overlay) replace(at int) {
 	former.replaced, former.record.Value = true, nil
 }
 
-// get reports whether the batch decides the key, and by what record; nil means
-// that it was deleted.
+// get reports whether the batch has written the key, and its record; nil if deleted.
 func (o *overlay) get(key []byte) (r *Record, decided bool) {
 	if o.index == nil {
 		o.index = make(map[string]int)
@@ -83,7 +82,7 @@ func (o *overlay) get(key []byte) (r *Record, decided bool) {
 	return &record, true
 }
 
-// rollback takes back what was written behind a place.
+// rollback discards the writes from a position on.
 func (o *overlay) rollback(to int) {
 	for i := range o.written[to:] {
 		o.bytes -= len(o.written[to+i].record.Value)
@@ -91,7 +90,7 @@ func (o *overlay) rollback(to int) {
 	clear(o.written[to:])
 	o.written = o.written[:to]
 	if o.indexed > to {
-		// Places behind it may be in the index: begin it anew when it is asked.
+		// The index may point at discarded writes: rebuild it on the next lookup.
 		o.indexed = 0
 		clear(o.index)
 	}

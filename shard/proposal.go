@@ -6,18 +6,17 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Proposal is a write on its way through the log. It has one owner at a time:
-// who made it, then the worker, then the applier, then Done.
+// Proposal is a write on its way through the log. It has one owner at a time: its creator, the
+// worker, the applier, then Done.
 type Proposal struct {
 	Command command.Command
-	// Deadline, if not 0, is when nobody waits for the outcome any more, in ms of
-	// the Config's Elapsed. A proposal that has not entered the log by then never
-	// does.
+	// Deadline is in ms of Config.Elapsed, 0 for none. A proposal that has not entered the log by
+	// then never does.
 	Deadline uint64
 	// Done is called once, with Outcome or Failure set, by the worker or the
 	// applier. It must not block.
 	Done func(*Proposal)
-	// Owner is the maker's own: it lets one Done serve all proposals.
+	// Owner is caller data, so that one Done can serve all proposals.
 	Owner any
 
 	Outcome Outcome
@@ -34,8 +33,8 @@ func (p *Proposal) late(now uint64) bool { return p.Deadline > 0 && p.Deadline <
 // QueuedWrites is the number of writes that wait for an entry.
 func (r *Replica) QueuedWrites() int { return len(r.writes.queued) }
 
-// Abandon answers the proposals of a run that this life will not apply. The
-// entries are committed, so they will take effect all the same.
+// Abandon fails the proposals of a run that this process will not apply. The entries are
+// committed, so they still take effect.
 func (a *Apply) Abandon() {
 	for _, b := range a.Bound {
 		for _, p := range b.Proposals {
@@ -48,7 +47,7 @@ func (a *Apply) Abandon() {
 // or the fence.
 func (a *Apply) Reconfigured() bool { return len(a.changes) > 0 }
 
-// Outcome is what applying a command came to.
+// Outcome is the result of applying a command.
 type Outcome struct {
 	// Applied is false if a condition did not hold; then nothing changed.
 	Applied bool
@@ -79,20 +78,19 @@ const (
 	NotInteger Refusal = iota + 1
 	NotNumber
 	Overflow // the sum leaves the range
-	TooLarge // the value would
-	// Forgotten: an earlier attempt may have been applied; this one was not.
-	Forgotten
-	// TooMuch: the values that a batch would make, together.
-	TooMuch
-	// Crowded: the commands before it in the entry have made too much. It was not
-	// looked at, and may be sent again.
-	Crowded
+	TooLarge // the value would exceed MaxValue
+	// SessionExpired: an earlier attempt may have been applied; this one was not.
+	SessionExpired
+	// BatchTooLarge: the batch would write more than MaxMade bytes of values.
+	BatchTooLarge
+	// EntryBudgetExceeded: earlier commands of the entry used up MaxMade. This one was not
+	// executed and may be retried.
+	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
 )
 
-// Read asks for a linearizable point to read at. Ownership goes as for a
-// Proposal.
+// Read requests a linearizable read. Its ownership passes like a Proposal's.
 type Read struct {
 	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads,
 	// once all writes acknowledged before it was posted are applied.
@@ -100,9 +98,8 @@ type Read struct {
 	Owner any
 
 	View engine.View
-	// Lease, if not nil, is the only ground on which the read may be served:
-	// it must hold when the value has been read. Otherwise the read goes back
-	// as Lapsed, and a round confirms it.
+	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is
+	// resubmitted as Lapsed and confirmed by a round.
 	Lease   *Lease
 	Lapsed  bool
 	Failure *kvpb.ErrorDetail

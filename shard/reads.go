@@ -9,24 +9,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// reads are a replica's linearizable reads: queued until a round takes them,
-// asking until a quorum confirmed the round, waiting until the state machine
-// has reached the index that was confirmed (Raft thesis, section 6.4).
+// reads are a replica's linearizable reads: queued until a round starts, in flight until a
+// quorum confirms it, then waiting until the confirmed index is applied (Raft thesis, section
+// 6.4).
 //
 // One round is in flight at a time. Reads that arrive meanwhile never join it:
 // it may have read the commit index before they began.
 type reads struct {
-	queued  []*Read
-	asking  round
-	waiting []round
-	next    uint64
-	timeout int // ticks until a round is asked again
+	queued   []*Read
+	inFlight round
+	waiting  []round
+	next     uint64
+	timeout  int // ticks until a round is retried
 }
 
 type round struct {
 	number uint64 // 0: none
 	reads  []*Read
-	sent   Instant // at the latest; 0 without leases
+	sent   Instant // no later than the send; 0 without leases
 	index  uint64
 	age    int // ticks
 }
@@ -34,51 +34,50 @@ type round struct {
 func newReads(first uint64, timeout int) reads { return reads{next: first, timeout: timeout} }
 
 func (q *reads) wantRound(leading uint64, renew bool) bool {
-	return leading != 0 && q.asking.number == 0 && (len(q.queued) > 0 || renew)
+	return leading != 0 && q.inFlight.number == 0 && (len(q.queued) > 0 || renew)
 }
 
 // tick gives up a round that raft lost. Its reads join the next one.
 func (q *reads) tick() {
-	if q.asking.number == 0 {
+	if q.inFlight.number == 0 {
 		return
 	}
-	if q.asking.age++; q.asking.age >= q.timeout {
-		q.queued = append(q.asking.reads, q.queued...)
-		q.asking = round{}
+	if q.inFlight.age++; q.inFlight.age >= q.timeout {
+		q.queued = append(q.inFlight.reads, q.queued...)
+		q.inFlight = round{}
 	}
 }
 
-// askRound starts a round for all queued reads.
+// startRound starts a round for all queued reads.
 //
 // etcd-raft 3.6 tells rounds apart by their context alone, so each one, a
 // retry too, has a context that no replica ever uses again: the peer id, and a
 // number that holds the boot in its upper bits (R12).
-func (r *Replica) askRound() {
+func (r *Replica) startRound() {
 	if !r.wantRound() {
 		return
 	}
 	q := &r.reads
-	q.asking = round{number: q.next, reads: q.queued, sent: r.lease.sending()}
+	q.inFlight = round{number: q.next, reads: q.queued, sent: r.lease.sending()}
 	q.queued = nil
 	q.next++
-	r.node.ReadIndex(r.readContext(q.asking.number))
+	r.node.ReadIndex(r.readContext(q.inFlight.number))
 }
 
-// wantRound reports whether a round may start now: this replica leads, and has
-// committed an entry of its term. Until then its commit index may lie behind
-// what a former leader acknowledged. etcd-raft holds rounds back by itself, but
-// not those of a group of one (P-17).
+// wantRound reports whether a round may start. The leader must have committed an entry of its
+// term, or its commit index may miss acknowledged writes. etcd-raft checks that too, except in
+// a group of one (P-17).
 func (r *Replica) wantRound() bool {
-	if !r.reads.wantRound(r.leading, r.lease.renew) {
+	if !r.reads.wantRound(r.leaderTerm, r.lease.renew) {
 		return false
 	}
-	if r.ruling != r.leading {
+	if r.committedInTerm != r.leaderTerm {
 		basic := r.node.BasicStatus()
-		if term, err := r.log.Term(basic.Commit); err == nil && term == r.leading && basic.Term == r.leading {
-			r.ruling = r.leading
+		if term, err := r.log.Term(basic.Commit); err == nil && term == r.leaderTerm && basic.Term == r.leaderTerm {
+			r.committedInTerm = r.leaderTerm
 		}
 	}
-	return r.ruling == r.leading
+	return r.committedInTerm == r.leaderTerm
 }
 
 func (r *Replica) readContext(number uint64) []byte {
@@ -86,18 +85,18 @@ func (r *Replica) readContext(number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(context, number)
 }
 
-// confirm takes a quorum's word that this replica led after the round began.
+// confirm records that a quorum confirmed the leadership after the round began.
 func (q *reads) confirm(rs *raft.ReadState) {
-	if len(rs.RequestCtx) != 16 || binary.LittleEndian.Uint64(rs.RequestCtx[8:]) != q.asking.number {
-		return // given up
+	if len(rs.RequestCtx) != 16 || binary.LittleEndian.Uint64(rs.RequestCtx[8:]) != q.inFlight.number {
+		return // the round timed out
 	}
-	q.asking.index = rs.Index
-	q.waiting = append(q.waiting, q.asking)
-	q.asking = round{}
+	q.inFlight.index = rs.Index
+	q.waiting = append(q.waiting, q.inFlight)
+	q.inFlight = round{}
 }
 
-// ripe reports whether some reads need not wait any more.
-func (q *reads) ripe(applied uint64) bool {
+// releasable reports whether any waiting read can be served.
+func (q *reads) releasable(applied uint64) bool {
 	return slices.ContainsFunc(q.waiting, func(w round) bool { return w.index <= applied })
 }
 
@@ -117,12 +116,12 @@ func (r *Replica) releaseReads(out *Outbox) {
 	q.waiting = kept
 }
 
-// abandon refuses all reads. They had no effect, so they may go elsewhere.
+// abandon refuses all reads. They can be retried elsewhere.
 func (q *reads) abandon(why *kvpb.ErrorDetail) {
-	for _, w := range append(q.waiting, q.asking, round{reads: q.queued}) {
+	for _, w := range append(q.waiting, q.inFlight, round{reads: q.queued}) {
 		for _, r := range w.reads {
 			r.fail(why)
 		}
 	}
-	q.queued, q.asking, q.waiting = nil, round{}, nil
+	q.queued, q.inFlight, q.waiting = nil, round{}, nil
 }

@@ -16,8 +16,8 @@ import (
 //
 //	'd' + user key            a record, in raw key order
 //	'x' + expiry + user key   when it expires, in order of time
-//	's' + index               what came of sessions' writes in an entry
-//	'm' + name                what the machine knows of itself
+//	's' + index               the outcomes of an entry's session writes
+//	'm' + name                the machine's metadata
 const (
 	dataPrefix = 'd'
 	metaPrefix = 'm'
@@ -52,7 +52,7 @@ type Record struct {
 	Expiry uint64
 }
 
-// The formats of what a space holds. A newer one is refused by name.
+// The stored formats. A newer format is refused with an error that says so.
 const (
 	recordFormat = 1 // u8 format, u64 version, uvarint expiry, value
 	// StateFormat is that of the applied state: u8 format, u32 generation, u64
@@ -91,9 +91,8 @@ func ParseRecord(b []byte) (Record, error) {
 	return Record{Version: binary.LittleEndian.Uint64(b[1:]), Expiry: expiry, Value: b[9+n:]}, nil
 }
 
-// State is what a machine knows of itself. It is written in the batch that
-// carries the effects of the entries up to Applied, so a crash cannot part
-// them (R3).
+// State is the machine's metadata. It is written in the same batch as the effects of the
+// entries up to Applied, so a crash cannot separate them (R3).
 type State struct {
 	Generation uint32
 	Applied    raftlog.Position
@@ -189,8 +188,8 @@ func parseConfiguration(b []byte) (Configuration, error) {
 	return c, nil
 }
 
-// Found writes the beginning of a generation into a space: its first applied
-// position and members. Data that the space holds already stays.
+// Found initializes a generation in a space with its first applied position and members.
+// Existing data stays.
 func Found(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	conf, err := c.encode()
 	if err != nil {
@@ -219,7 +218,7 @@ func Load(view engine.View) (State, Configuration, error) {
 	return s, c, err
 }
 
-// LoadAt reads the same at the moment of an iterator over the whole space.
+// LoadAt is Load from an iterator over the whole space.
 func LoadAt(it engine.Iterator) (State, Configuration, error) {
 	value := func(key []byte) ([]byte, error) {
 		if it.SeekGE(key) && bytes.Equal(it.Key(), key) {

@@ -20,50 +20,50 @@ type Replica struct {
 
 	log  *raftlog.Log
 	node *raft.RawNode
-	// leading is the term in which this replica leads, 0 while it does not.
-	leading uint64
-	leader  ident.PeerID
-	// ruling is the newest term in which an entry of its own was committed.
-	ruling uint64
-	// announced is the newest term in which its name is on its way into the log.
-	announced uint64
+	// leaderTerm is the term in which this replica leads, 0 while it does not.
+	leaderTerm uint64
+	leader     ident.PeerID
+	// committedInTerm is the newest term in which it committed an entry as leader.
+	committedInTerm uint64
+	// firstEntryTerm is the newest term for which proposeFirstEntry has run.
+	firstEntryTerm uint64
 
 	// conf is the applied configuration.
 	conf Configuration
 	// changeHold counts the ticks until another change may be proposed,
 	// fenceHold those until another fence may.
 	changeHold, changeHoldTicks, fenceHold int
-	// confInLog is the newest change that came into the log.
+	// confInLog is the index of the newest configuration change appended.
 	confInLog uint64
-	// removed: it has left its group. recut: what its log lost thereby must be
-	// kept. retired: it does nothing more.
-	removed, recut, retired bool
-	config                  Config
+	// removed: it has left its group. logTruncated: the removal truncated the log, and the next
+	// Ready must persist that. retired: it ignores all input.
+	removed, logTruncated, retired bool
+	config                         Config
 
 	writes writes
 	reads  reads
 	lease  leasing
 	votes  votes
-	// replies are messages to step: what they promise is kept.
-	replies   []raftpb.Message
-	notices   notices
-	departure departure
-	reserve   reserve
-	idle      int // ticks since there was anything to do
+	// replies are messages to itself whose entries are persisted, ready to step.
+	replies       []raftpb.Message
+	commitUpdates commitUpdates
+	departure     departure
+	ineligible    ineligibility
+	idle          int // ticks since there was anything to do
 
-	sending   transfers
-	receiving reception
+	sending   outgoingSnapshots
+	receiving incomingSnapshot
 
-	// applied trails the commit index. Invariant: it is the state that
-	// machine has committed to the engine, so a view shows at least it.
+	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
+	// every view includes it.
 	applied uint64
-	// durable trails applied: what would survive the machine's power.
+	// durable trails applied: the index that survives a power failure.
 	durable uint64
 }
 
-// Bounds of one replica. What a follower catches up from comes in messages that
-// hold its store up for milliseconds. At most maxReadyBytes of entries are on their
-// way to the applier, so that one shard cannot keep it from the others.
+// Bounds of one replica. A catch-up message occupies the follower's store for only
+// milliseconds. At most maxReadyBytes of entries are queued for the applier, so that one shard
+// cannot starve the others.
 const (
 	maxMessageBytes  = 256 << 10
 	maxInflight      = 256
@@ -71,13 +71,11 @@ const (
 	maxReadyBytes    = 4 << 20
 )
 
-// NewReplica starts the replica of a log whose applied state stands at
-// applied. First is the first number it may use for proposals and read
-// rounds: it must be greater than any that earlier lives under this name
-// used.
+// NewReplica starts a replica over a log and an applied position. first is its first number
+// for proposals and read rounds, and must exceed every number used under this ID before.
 //
-// A replica that resumes its name holds its votes for one election timeout and
-// a tick: its former life may have promised a leader silence (P-13).
+// A replica that resumes its ID grants no vote for an election timeout and a tick: it may have
+// confirmed a lease before the restart (P-13).
 func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf Configuration, first uint64, resumed bool, c Config) (*Replica, error) {
 	c = c.withDefaults()
 	r := &Replica{
@@ -88,7 +86,7 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf Co
 	if r.removed {
 		log.CutOwn(applied.Index)
 	}
-	if err := r.begin(); err != nil {
+	if err := r.startRaft(); err != nil {
 		return nil, err
 	}
 	r.writes = newWrites(first, c.RoundsInFlight, leaderClock{wall: c.Clock, elapsed: c.Elapsed, latest: c.Latest})
@@ -103,8 +101,8 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf Co
 	return r, nil
 }
 
-// begin sets raft up over the log.
-func (r *Replica) begin() error {
+// startRaft creates the RawNode.
+func (r *Replica) startRaft() error {
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:            uint64(r.id),
 		ElectionTick:  r.config.ElectionTicks,
@@ -112,7 +110,7 @@ func (r *Replica) begin() error {
 		Storage:       r.log,
 		Applied:       r.applied,
 
-		// What every replica must hold to, whatever a cluster sets (R38).
+		// Required on every replica, and so not configurable (R38).
 		AsyncStorageWrites:        true,
 		CheckQuorum:               true,
 		PreVote:                   true,
@@ -133,7 +131,7 @@ func (r *Replica) begin() error {
 	return nil
 }
 
-// Identity is what tells a replica from all others.
+// Identity uniquely identifies a replica.
 type Identity struct {
 	Shard      ident.ShardID
 	Generation uint32
@@ -148,39 +146,37 @@ func (r *Replica) Tick() {
 	r.idle++
 	r.votes.tick()
 	r.reads.tick()
-	r.notices.tick()
+	r.commitUpdates.tick()
 	r.sending.tick()
-	r.settle()
+	r.maybeLeaveJoint()
 	r.departure.tick()
-	r.reserve.tick(r.leader != 0)
-	r.handOver()
+	r.ineligible.tick(r.leader != 0)
+	r.maybeTransfer()
 	r.node.Tick()
 }
 
-// Campaign makes the replica stand for election now. It is for groups that
-// were just formed and for tests; a running group elects by its ticks.
+// Campaign starts an election now. It is for new groups and tests; a running group elects on
+// timeout.
 func (r *Replica) Campaign() { _ = r.node.Campaign() }
 
-// Unreachable tells that messages to a peer are being lost.
+// Unreachable reports that messages to a peer are being lost.
 func (r *Replica) Unreachable(peer ident.PeerID) { r.node.ReportUnreachable(uint64(peer)) }
 
-// Step takes a message from a peer. It reports whether the message was meant
-// for this replica: RawNode itself does not look (P-6). Of what a name says that
-// has left the group, raft does not hear.
+// Step handles a message from a peer. It reports whether the message was addressed to this
+// replica, which RawNode does not check (P-6). Messages from removed replicas are dropped.
 func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
-	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.tellsOfTerm(&m) ||
-		m.Type == raftpb.MsgTimeoutNow && r.reserve.on {
+	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
+		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on {
 		return true
 	}
-	r.overrated(&m)
-	// What RawNode refuses is a message that came too late. It changes
-	// nothing, and Raft sends again what still matters.
+	r.clampCommit(&m)
+	// RawNode refuses only stale messages. Raft resends what still matters.
 	_ = r.node.Step(m)
 	r.heard(&m)
-	r.stirredBy(m.Type)
+	r.wakeOn(m.Type)
 	return true
 }
 
@@ -197,19 +193,18 @@ func fromPeer(t raftpb.MessageType) bool {
 	return !raft.IsLocalMsg(t)
 }
 
-// tellsOfTerm recognizes what a follower answers to a leader of an earlier
-// term, with nothing in it but the new one. The same replica may lead by then,
-// and raft would take the message for an answer that agrees up to index 0: it
-// would go back there, below its log, and stay until the term ends.
-func (r *Replica) tellsOfTerm(m *raftpb.Message) bool {
+// isTermOnlyResponse recognizes a follower's response to a leader of an earlier term, which
+// only carries the new term. If this replica leads again by then, raft would treat it as a
+// match at index 0, below the log, and be stuck there for the term.
+func (r *Replica) isTermOnlyResponse(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp && m.Index == 0 && !m.Reject &&
 		r.log.Base().Index > 0 && m.Term == r.node.BasicStatus().Term
 }
 
-// Propose takes a write. It settles it as refused if this replica does not
-// lead; otherwise it goes out with the next entry.
+// Propose queues a write for the next entry. It refuses the write if this replica does not
+// lead or is transferring leadership.
 func (r *Replica) Propose(p *Proposal) {
-	if r.leading == 0 || r.departure.handsOver() {
+	if r.leaderTerm == 0 || r.departure.transferring() {
 		p.fail(r.notLeader())
 		return
 	}
@@ -217,9 +212,9 @@ func (r *Replica) Propose(p *Proposal) {
 	r.writes.queued = append(r.writes.queued, p)
 }
 
-// Read takes a read. All reads that wait when a round starts share it.
+// Read queues a read. All reads queued when a round starts share it.
 func (r *Replica) Read(q *Read) {
-	if r.leading == 0 {
+	if r.leaderTerm == 0 {
 		q.fail(r.notLeader())
 		return
 	}
@@ -232,12 +227,12 @@ func (r *Replica) HasWork() bool {
 	if r.retired || r.receiving.switching() {
 		return false
 	}
-	return r.recut || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leading) || r.wantRound() ||
-		r.reads.ripe(r.applied) || len(r.replies) > 0 || r.notices.due || r.unannounced()
+	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
+		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.firstEntryPending()
 }
 
-// Ready adds the work of this turn to out; none while the replica switches to
-// another state, because all that raft says then depends on it.
+// Ready adds pending work to out. It adds none during a snapshot install, because all of
+// raft's output then depends on the snapshot.
 func (r *Replica) Ready(out *Outbox) {
 	if r.receiving.switching() {
 		return
@@ -246,18 +241,18 @@ func (r *Replica) Ready(out *Outbox) {
 	if r.retired {
 		return
 	}
-	if r.recut {
-		r.recut = false
+	if r.logTruncated {
+		r.logTruncated = false
 		out.Frames = append(out.Frames, r.log.Image())
 	}
-	out.Sends = r.notices.release(out.Sends)
+	out.Sends = r.commitUpdates.release(out.Sends)
 	r.decide()
 	r.stepReplies()
-	r.announce()
+	r.proposeFirstEntry()
 	r.proposeEntry()
 	r.readUnderLease(out)
-	r.askRound()
-	r.handOver()
+	r.startRound()
+	r.maybeTransfer()
 	if !r.node.HasReady() {
 		r.releaseReads(out)
 		return
@@ -288,8 +283,8 @@ func (r *Replica) Ready(out *Outbox) {
 	r.releaseReads(out)
 }
 
-// append takes entries and hard state into the log. What raft wants to hear or
-// say once they are kept waits for the frame, and for the vote's record.
+// append adds entries and hard state to the log. Raft's responses wait until the frame and any
+// vote are persisted.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	r.noteChanges(m.Entries)
@@ -302,8 +297,8 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	r.respond(hard, m.Responses, out)
 }
 
-// respond lets go of what waited for the frames in out, or keeps it until the
-// vote in hard is recorded.
+// respond queues the responses that depend on the frames in out, and requests a record of the
+// vote in hard if it is new.
 func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out *Outbox) {
 	if vote, ok := r.votes.cast(hard); ok {
 		out.Votes = append(out.Votes, Vote{Replica: r, HardState: vote})
@@ -313,16 +308,16 @@ func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out
 	}
 }
 
-// Kept takes back a reply of an earlier Outbox whose Frames count now.
-func (r *Replica) Kept(reply Reply, out *Outbox) {
+// Persisted delivers a reply of an earlier Outbox whose Frames are now persisted.
+func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	if r.retired {
 		return
 	}
 	for _, m := range reply.messages {
 		switch {
 		case reply.node != r.node && m.To == uint64(r.id):
-			// It has begun anew since, without the entries that were kept. They may
-			// have come again, and are not kept yet.
+			// Raft has restarted without these entries. If they were received again, those copies are not
+			// persisted yet.
 		case r.votes.waiting():
 			r.votes.behind = append(r.votes.behind, m)
 		default:
@@ -331,7 +326,7 @@ func (r *Replica) Kept(reply Reply, out *Outbox) {
 	}
 }
 
-// deliver hands on a message whose promise is kept.
+// deliver routes a response whose entries and vote are persisted.
 func (r *Replica) deliver(m raftpb.Message, out *Outbox) {
 	if m.To == uint64(r.id) {
 		r.replies = append(r.replies, m)
@@ -347,19 +342,19 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 		out.Snapshots = append(out.Snapshots, message)
 		return
 	}
-	if m.Type == raftpb.MsgPreVote && r.holdsBack() {
+	if m.Type == raftpb.MsgPreVote && r.mustNotCampaign() {
 		return
 	}
 	if m.Type == raftpb.MsgTimeoutNow {
 		r.lease.end() // its receiver may be elected at once (R16)
 	}
-	if r.notices.hold(message) {
+	if r.commitUpdates.hold(message) {
 		return
 	}
 	out.Sends = append(out.Sends, message)
 }
 
-// stepReplies steps what the replica owes itself.
+// stepReplies steps the replica's messages to itself.
 func (r *Replica) stepReplies() {
 	for i := range r.replies {
 		_ = r.node.Step(r.replies[i])
@@ -368,7 +363,7 @@ func (r *Replica) stepReplies() {
 	r.replies = r.replies[:0]
 }
 
-// VoteRecorded tells that the vote of an earlier Outbox outlives the machine.
+// VoteRecorded reports that the vote of an earlier Outbox is synced to disk.
 func (r *Replica) VoteRecorded(v raftpb.HardState, out *Outbox) {
 	if r.retired {
 		return
@@ -378,7 +373,7 @@ func (r *Replica) VoteRecorded(v raftpb.HardState, out *Outbox) {
 	}
 }
 
-// Applied tells that a run has been committed to the engine.
+// Applied reports that a run has been committed to the engine.
 func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	r.applied = at.Index
 	r.writes.clock.learn(run.time)
@@ -389,13 +384,13 @@ func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 		r.log.Applied(at, nil)
 	}
 	if r.conf.Left(r.id) {
-		r.leave(run)
+		r.handleRemoval(run)
 		return
 	}
-	// Raft hears of it now: the log may forget these entries before the next Ready,
-	// and who stands for election looks through all that is not applied.
+	// Notify raft now: the log may be compacted before the next Ready, and a candidate scans all
+	// entries that raft considers unapplied.
 	for _, m := range run.reply {
-		m.Entries = run.Entries // of what raft has handed out, so much is applied
+		m.Entries = run.Entries // the run may be only part of what raft handed out
 		_ = r.node.Step(m)
 	}
 }

@@ -14,10 +14,9 @@ type told struct {
 	now      uint64 // the shard's time then
 }
 
-// TestEveryKindOfWriteIsAnsweredAsTheFirstTime sends random commands of sessions
-// again and again, through two machines that cut their entries into batches, begin
-// anew and take each other's state at different times. Both must say and hold the
-// same, which is what a map says that takes each command once.
+// Random session commands are retried through two machines that batch, restart and install
+// each other's snapshots at different times. Both must match a model that applies each command
+// once.
 func TestEveryKindOfWriteIsAnsweredAsTheFirstTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limits := sessionLimits{
@@ -43,8 +42,8 @@ func TestEveryKindOfWriteIsAnsweredAsTheFirstTime(t *testing.T) {
 				}
 				clock += rapid.Uint64Range(0, 4).Draw(t, "passes")
 				both[0].now, both[1].now = clock, clock
-				both[0].maybeBeginAnew(t, both[1])
-				both[1].maybeBeginAnew(t, both[0])
+				both[0].maybeRestart(t, both[1])
+				both[1].maybeRestart(t, both[0])
 			}
 		}
 		for _, h := range both {
@@ -61,9 +60,9 @@ func TestEveryKindOfWriteIsAnsweredAsTheFirstTime(t *testing.T) {
 	})
 }
 
-// maybeBeginAnew ends the run, the batch or the machine's life here, or nothing. It
+// maybeRestart ends the run, the batch or the machine's life here, or nothing. It
 // may go on with the state of the other machine.
-func (h *harness) maybeBeginAnew(t *rapid.T, other *harness) {
+func (h *harness) maybeRestart(t *rapid.T, other *harness) {
 	switch cut := rapid.IntRange(0, 6).Draw(t, "cut"); cut {
 	case 3:
 		h.endRun()
@@ -131,7 +130,7 @@ func (m *model) judge(t *rapid.T, all [2][]told) {
 		of := name{c.Session.Client, c.Session.Sequence}
 		want, again := first[of]
 		m.now = x.now
-		switch forgotten := x.proposal.Outcome.Refusal == Forgotten; {
+		switch forgotten := x.proposal.Outcome.Refusal == SessionExpired; {
 		case forgotten && !again:
 			want = said // and so it stays
 		case forgotten:

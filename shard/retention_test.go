@@ -44,7 +44,7 @@ func TestALogShedsWhatIsSyncedAndNoMoreThanItIsAsked(t *testing.T) {
 	} {
 		r.Durable(step.durable)
 		if perishable := r.Shed(step.keep, step.upTo); r.LogBase() != step.base || perishable != step.perishable {
-			t.Errorf("%+v: the log begins behind %d, perishable: %v", step, r.LogBase(), perishable)
+			t.Errorf("%+v: the log starts after %d, perishable: %v", step, r.LogBase(), perishable)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestALogThatIsSmallEnoughShedsNothing(t *testing.T) {
 	r.Applied(&Apply{}, raftlog.Position{Index: 21, Term: 1})
 	r.Durable(21)
 	if perishable := r.Shed(r.LogBytes(), 21); perishable || r.LogBase() != 1 {
-		t.Errorf("the log begins behind %d, perishable: %v", r.LogBase(), perishable)
+		t.Errorf("the log starts after %d, perishable: %v", r.LogBase(), perishable)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestALogThatForgotWhatIsAppliedCanStandForElection(t *testing.T) {
 	r.Durable(21)
 	r.Compact(0)
 	if r.LogBase() != 21 {
-		t.Fatalf("the log begins behind %d", r.LogBase())
+		t.Fatalf("the log starts after %d", r.LogBase())
 	}
 	r.Campaign()
 	if term := r.Term(); term != 1 { // it asks whether it could win, before it takes a new term
@@ -80,8 +80,8 @@ func TestALogThatForgotWhatIsAppliedCanStandForElection(t *testing.T) {
 	}
 }
 
-// Raft hands out all that is committed at once. Whoever applies it may stop
-// anywhere in between, and raft goes by what was applied until then.
+// Raft hands out all committed entries at once. The applier may stop after any run, and raft
+// counts only what was applied.
 func TestWhatIsCommittedIsAppliedInRunsThatEndSoon(t *testing.T) {
 	const entries, each, runBytes = 10, 300, 1000
 	r := withLog(t, entries, each)

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// The record of what came of the sessions' writes in one entry. Integers are
-// unsigned varints unless said otherwise:
+// A session record holds the outcomes of the session writes in one entry. Integers are
+// unsigned varints unless noted:
 //
 //	format u8, 1
 //	time of the shard
@@ -28,7 +28,7 @@ const (
 // floorKey holds the floor (u64).
 var floorKey = []byte{metaPrefix, 'f'}
 
-var errShort = errors.New("the record of an entry is cut short")
+var errShort = errors.New("truncated session record")
 
 func appendSlotKey(b []byte, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, sessionPrefix), index)
@@ -54,9 +54,9 @@ func (e *sessionEntry) append(b, outcome []byte) []byte {
 	return append(b, outcome...)
 }
 
-// newSlot begins the record of an entry with so many writes.
+// newSlot starts the record of an entry, sized for its number of writes.
 func newSlot(index, time uint64, writes int) *slot {
-	const perWrite = 48 // as most of them take
+	const perWrite = 48 // typical size in bytes
 	at := &slot{
 		index: index, time: time, data: make([]byte, 0, 16+perWrite*writes), made: make([]sequenceOf, 0, writes),
 	}
@@ -122,11 +122,11 @@ func (o *Outcome) append(b []byte) []byte {
 	return b
 }
 
-// parseOutcome reads a kept outcome back. One that was too large to keep is
-// forgotten.
+// parseOutcome decodes a stored outcome. An empty one was too large to store and yields
+// SessionExpired.
 func parseOutcome(b []byte) Outcome {
 	if len(b) == 0 {
-		return Outcome{Refusal: Forgotten}
+		return Outcome{Refusal: SessionExpired}
 	}
 	r := parser{rest: b}
 	flags := r.byte()
@@ -145,7 +145,7 @@ func parseOutcome(b []byte) Outcome {
 			o.Writes[i] = parseOutcome(r.bytes())
 		}
 	}
-	invariant.True(!r.short, "a kept outcome cannot be read: %x", b)
+	invariant.True(!r.short, "cannot decode a stored outcome: %x", b)
 	return o
 }
 
@@ -159,7 +159,7 @@ type parser struct {
 	short bool
 }
 
-func (r *parser) take(n uint64) []byte {
+func (r *parser) next(n uint64) []byte {
 	if n > uint64(len(r.rest)) {
 		r.short, r.rest = true, nil
 		return nil
@@ -170,14 +170,14 @@ func (r *parser) take(n uint64) []byte {
 }
 
 func (r *parser) byte() byte {
-	if b := r.take(1); b != nil {
+	if b := r.next(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
 func (r *parser) uint64() uint64 {
-	if b := r.take(8); b != nil {
+	if b := r.next(8); b != nil {
 		return binary.LittleEndian.Uint64(b)
 	}
 	return 0
@@ -185,16 +185,16 @@ func (r *parser) uint64() uint64 {
 
 func (r *parser) uvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
-	r.take(uint64(max(n, 0)))
+	r.next(uint64(max(n, 0)))
 	r.short = r.short || n <= 0
 	return v
 }
 
 func (r *parser) varint() int64 {
 	v, n := binary.Varint(r.rest)
-	r.take(uint64(max(n, 0)))
+	r.next(uint64(max(n, 0)))
 	r.short = r.short || n <= 0
 	return v
 }
 
-func (r *parser) bytes() []byte { return r.take(r.uvarint()) }
+func (r *parser) bytes() []byte { return r.next(r.uvarint()) }

@@ -11,50 +11,47 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A write that is sent again takes effect once, and is answered as the first
-// time (R36). The shard keeps the outcome of each (client, sequence) until the
-// client says that it needs it no longer, and what clients said last of that.
-// What came of one entry is one record:
+// A retried write takes effect once and returns its first outcome (R36). The shard stores the
+// outcome of each (client, sequence) until the client acknowledges it, and each client's
+// latest acknowledgement. There is one record per entry:
 //
 //	's' + index (u64, big endian)   a list of kept outcomes, see sessionlog.go
 //
-// A record goes when nothing in it matters any more: no outcome, and it is no
-// client's last word. The table is bounded. When outcomes take too much, the oldest
-// are forgotten, and not that there were any: that is enough to apply nothing twice.
-// When there are too many, the oldest record has to go before its time. Then floor rises to the newest first_sent that goes with it:
-// an unknown sequence that was sent first no later than floor may be one of
-// those, and is not applied. So nothing is ever applied twice, and what is
-// forgotten too early costs a certain answer, not a wrong one.
+// A record is deleted when it holds neither a live outcome nor a client's latest
+// acknowledgement. The table is bounded. Above the byte limit, the oldest outcomes are emptied
+// but their sequences stay, which still prevents a second apply. Above the count limits, the
+// oldest record is evicted and floor rises to its newest first_sent; an unknown sequence first
+// sent at or before floor is not applied. Eviction can thus make an outcome unknown, but never
+// wrong.
 //
-// All of it is a function of the entries applied, and read back from the
-// records it is the same: replicas would part otherwise.
+// The table depends only on the applied entries, and is the same after a reload. Otherwise
+// replicas would diverge.
 type sessions struct {
 	limits  sessionLimits
 	floor   uint64
 	clients map[uint64]*sessionClient
-	// slots are the records, oldest first; those behind head, and those without
-	// users, are gone.
+	// slots are the records, oldest first. Those before head or without refs are deleted.
 	slots []*slot
 	head  int
-	// bare: no record before that place has outcomes still.
+	// bare: the records before this position have been stripped of their outcomes.
 	bare int
-	// outcomes and bytes are those that may be asked for.
+	// outcomes and bytes count the live outcomes.
 	outcomes, bytes int
 
-	current *slot // of the entry that is being applied; nil before its first session
-	writes  int   // that the entry has
-	scratch []byte
-	fresh   []*slot  // that the space does not have yet
-	dead    []uint64 // indexes of those that it need not have any more
-	lifted  bool     // floor has risen since it was written
+	current      *slot // of the entry that is being applied; nil before its first session
+	writes       int   // in the current entry
+	scratch      []byte
+	fresh        []*slot  // to write at the next flush
+	dead         []uint64 // indexes of records to delete at the next flush
+	floorChanged bool     // floor has risen since it was written
 }
 
 // sessionLimits bound the table of a shard. They decide outcomes, so they belong
 // to the format of an entry like the limits of commands.
 type sessionLimits struct {
 	outcomes, bytes, clients int
-	// retention is how long a record is kept in any case, in ms of the shard's
-	// time. A write that was sent first half as long ago is not applied.
+	// retention is the age at which a record is evicted, in ms of the shard's time. A write first
+	// sent more than half of it ago is not applied.
 	retention uint64
 }
 
@@ -63,24 +60,23 @@ const SessionRetention = 10 * 60 * 1000
 
 var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, clients: 8 << 10, retention: SessionRetention}
 
-// maxOutcomeBytes bounds a single outcome; of a larger one it is only known that
-// there was one.
+// maxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
 const maxOutcomeBytes = 64 << 10
 
 // maxSlotBytes bounds the outcomes of one entry in the same way: its record has to
 // fit a message, like any other pair of a snapshot.
 const maxSlotBytes = 4 << 20
 
-// sessionClient is what a client said last.
+// sessionClient is the latest state of a client.
 type sessionClient struct {
 	answered uint64 // it will not ask about lower sequences
 	last     uint64 // the greatest first_sent that it used
-	latest   *slot  // where it said so
-	kept     map[uint64]keptOutcome
+	latest   *slot  // the record that holds answered and last
+	kept     map[uint64]storedOutcome
 	order    sequences // all of kept, and perhaps some that were evicted
 }
 
-type keptOutcome struct {
+type storedOutcome struct {
 	slot      *slot
 	firstSent uint64
 	from, to  int // in slot.data
@@ -91,12 +87,11 @@ type slot struct {
 	index uint64
 	time  uint64 // the shard's
 	data  []byte // the record
-	// users are the outcomes in it that may be asked for, and the clients whose
-	// last word it is.
-	users int
-	bytes int // of the outcomes that may be asked for
+	// refs counts its live outcomes and the clients whose latest slot it is.
+	refs  int
+	bytes int // of its live outcomes
 	made  []sequenceOf
-	kept  bool // in the space
+	kept  bool // written to the space
 }
 
 type sequenceOf struct{ client, sequence uint64 }
@@ -105,26 +100,26 @@ func newSessions(l sessionLimits) sessions {
 	return sessions{limits: l, clients: map[uint64]*sessionClient{}}
 }
 
-// recall looks for an earlier attempt of a write. It reports the outcome of the
-// one that was applied, or that it cannot tell whether one was.
-func (s *sessions) recall(of *command.Session, now uint64) (out Outcome, known bool) {
+// lookup finds an earlier attempt of a write. It returns that attempt's outcome, or
+// SessionExpired if one may have been evicted.
+func (s *sessions) lookup(of *command.Session, now uint64) (out Outcome, known bool) {
 	c := s.clients[of.Client]
 	if c != nil {
 		if k, ok := c.kept[of.Sequence]; ok {
 			return parseOutcome(k.slot.data[k.from:k.to]), true
 		}
 		if of.Sequence < c.answered {
-			return Outcome{Refusal: Forgotten}, true
+			return Outcome{Refusal: SessionExpired}, true
 		}
 	}
 	if of.FirstSent <= s.floor || of.FirstSent+s.limits.retention/2 < now {
-		return Outcome{Refusal: Forgotten}, true
+		return Outcome{Refusal: SessionExpired}, true
 	}
 	return Outcome{}, false
 }
 
-// keep records the outcome of a write of the entry at index.
-func (s *sessions) keep(of *command.Session, out *Outcome, index, now uint64) {
+// record stores the outcome of a write of the entry at index.
+func (s *sessions) record(of *command.Session, out *Outcome, index, now uint64) {
 	if s.current == nil {
 		s.current = newSlot(index, now, s.writes)
 		s.slots = append(s.slots, s.current)
@@ -135,19 +130,19 @@ func (s *sessions) keep(of *command.Session, out *Outcome, index, now uint64) {
 	}
 	s.scratch = out.append(s.scratch[:0])
 	s.current.data = e.append(s.current.data, s.scratch)
-	s.enter(s.current, &e)
+	s.insert(s.current, &e)
 }
 
-// enter takes an entry of a slot's data into the table.
-func (s *sessions) enter(at *slot, e *sessionEntry) {
+// insert adds one entry of a slot to the table.
+func (s *sessions) insert(at *slot, e *sessionEntry) {
 	c := s.clients[e.client]
 	if c == nil {
-		c = &sessionClient{kept: map[uint64]keptOutcome{}}
+		c = &sessionClient{kept: map[uint64]storedOutcome{}}
 		s.clients[e.client] = c
 	}
 	if c.latest != at {
-		at.users++
-		s.leave(c.latest)
+		at.refs++
+		s.unref(c.latest)
 		c.latest = at
 	}
 	c.last = e.last
@@ -155,16 +150,16 @@ func (s *sessions) enter(at *slot, e *sessionEntry) {
 	if e.sequence < c.answered {
 		return
 	}
-	c.kept[e.sequence] = keptOutcome{slot: at, firstSent: e.firstSent, from: e.from, to: e.to}
+	c.kept[e.sequence] = storedOutcome{slot: at, firstSent: e.firstSent, from: e.from, to: e.to}
 	c.remember(e.sequence)
 	at.made = append(at.made, sequenceOf{e.client, e.sequence})
-	at.users++
+	at.refs++
 	s.outcomes++
 	s.bytes += e.to - e.from
 	at.bytes += e.to - e.from
 }
 
-// answered lets go of what a client will not ask about again.
+// answered drops the outcomes that a client has acknowledged.
 func (s *sessions) answered(c *sessionClient, below uint64) {
 	c.answered = max(c.answered, below)
 	for len(c.order) > 0 && c.order[0] < c.answered {
@@ -172,7 +167,7 @@ func (s *sessions) answered(c *sessionClient, below uint64) {
 	}
 }
 
-// drop lets go of an outcome.
+// drop removes an outcome.
 func (s *sessions) drop(c *sessionClient, sequence uint64) {
 	k, ok := c.kept[sequence]
 	if !ok {
@@ -182,14 +177,14 @@ func (s *sessions) drop(c *sessionClient, sequence uint64) {
 	s.outcomes--
 	s.bytes -= k.to - k.from
 	k.slot.bytes -= k.to - k.from
-	s.leave(k.slot)
+	s.unref(k.slot)
 }
 
-// remember puts a sequence in order.
+// remember pushes a sequence on the client's heap.
 func (c *sessionClient) remember(sequence uint64) {
 	if len(c.order) > 2*len(c.kept)+64 {
 		c.order = c.order[:0]
-		for q := range c.kept { // in any order: the heap puts them right
+		for q := range c.kept { // map order is harmless: the heap sorts
 			if q != sequence {
 				c.order.push(q)
 			}
@@ -198,7 +193,7 @@ func (c *sessionClient) remember(sequence uint64) {
 	c.order.push(sequence)
 }
 
-// sequences are a heap, the least first.
+// sequences is a min-heap.
 type sequences []uint64
 
 func (h *sequences) push(sequence uint64) {
@@ -224,18 +219,18 @@ func (h *sequences) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
 func (h *sequences) Push(any) { panic("a sequence enters by push") }
 func (h *sequences) Pop() any { panic("a sequence leaves by pop") }
 
-// leave takes a user from a slot.
-func (s *sessions) leave(at *slot) {
+// unref releases one reference to a slot.
+func (s *sessions) unref(at *slot) {
 	if at == nil {
 		return
 	}
-	if at.users--; at.users == 0 && at != s.current && at.kept {
+	if at.refs--; at.refs == 0 && at != s.current && at.kept {
 		s.dead = append(s.dead, at.index)
 	}
 }
 
-// settle ends the entry: the table is within its bounds again.
-func (s *sessions) settle(now uint64) {
+// finishEntry closes the current slot and enforces the limits.
+func (s *sessions) finishEntry(now uint64) {
 	if s.current == nil {
 		return
 	}
@@ -249,7 +244,7 @@ func (s *sessions) shrink(now uint64) {
 	for s.head < len(s.slots) {
 		oldest := s.slots[s.head]
 		switch {
-		case oldest.users == 0 && oldest != s.current:
+		case oldest.refs == 0 && oldest != s.current:
 		case oldest == s.current:
 			s.sweep()
 			return
@@ -264,7 +259,7 @@ func (s *sessions) shrink(now uint64) {
 	}
 }
 
-// sweep gives back the memory of slots that are gone, now and then.
+// sweep occasionally frees the deleted prefix of slots.
 func (s *sessions) sweep() {
 	if s.head < 64 || s.head < len(s.slots)/2 {
 		s.thin()
@@ -274,21 +269,21 @@ func (s *sessions) sweep() {
 	s.head, s.bare = 0, 0
 }
 
-// thin takes slots without users from the middle once they are the most.
+// thin removes unreferenced slots from the middle once they are the majority.
 func (s *sessions) thin() {
 	if live := s.outcomes + len(s.clients); len(s.slots)-s.head < 2*live+1024 {
 		return
 	}
 	var live []*slot
 	for _, at := range s.slots[s.head:] {
-		if at.users > 0 || at == s.current {
+		if at.refs > 0 || at == s.current {
 			live = append(live, at)
 		}
 	}
 	s.slots, s.head, s.bare = live, 0, 0
 }
 
-// strip forgets the oldest outcomes while all of them take too much.
+// strip empties the oldest outcomes until the table is within its byte limit.
 func (s *sessions) strip() {
 	for s.bare = max(s.bare, s.head); s.bytes > s.limits.bytes && s.slots[s.bare] != s.current; s.bare++ {
 		if at := s.slots[s.bare]; at.bytes > 0 {
@@ -307,7 +302,7 @@ func (s *sessions) stripOne(at *slot) {
 	at.data = bare.data
 	for _, m := range at.made {
 		if c := s.clients[m.client]; c != nil && c.kept[m.sequence].slot == at {
-			c.kept[m.sequence] = keptOutcome{slot: at, firstSent: c.kept[m.sequence].firstSent}
+			c.kept[m.sequence] = storedOutcome{slot: at, firstSent: c.kept[m.sequence].firstSent}
 		}
 	}
 	s.bytes -= at.bytes
@@ -317,8 +312,7 @@ func (s *sessions) stripOne(at *slot) {
 	}
 }
 
-// evict forgets a record before its time. Whoever has their last word in it has
-// nothing that is newer.
+// evict removes a record that is still referenced, and the clients that have no newer one.
 func (s *sessions) evict(at *slot) {
 	for _, m := range at.made {
 		c := s.clients[m.client]
@@ -326,46 +320,46 @@ func (s *sessions) evict(at *slot) {
 			continue
 		}
 		if k, ok := c.kept[m.sequence]; ok && k.slot == at {
-			s.lift(k.firstSent)
+			s.raiseFloor(k.firstSent)
 			s.drop(c, m.sequence)
 		}
 	}
 	for _, m := range at.made {
 		if c := s.clients[m.client]; c != nil && c.latest == at {
-			s.lift(c.last)
+			s.raiseFloor(c.last)
 			delete(s.clients, m.client)
-			s.leave(at)
+			s.unref(at)
 		}
 	}
 }
 
-func (s *sessions) lift(to uint64) {
+func (s *sessions) raiseFloor(to uint64) {
 	if to > s.floor {
-		s.floor, s.lifted = to, true
+		s.floor, s.floorChanged = to, true
 	}
 }
 
-// once does a command unless it has been done before.
-func (m *Machine) once(c *command.Command, index uint64) (Outcome, error) {
+// applyOnce applies a command unless it is a duplicate.
+func (m *Machine) applyOnce(c *command.Command, index uint64) (Outcome, error) {
 	if c.Session.Client == 0 {
 		return m.apply(c)
 	}
-	if out, known := m.sessions.recall(&c.Session, m.state.Time); known {
+	if out, known := m.sessions.lookup(&c.Session, m.state.Time); known {
 		return out, nil
 	}
 	out, err := m.apply(c)
-	if err == nil && out.Refusal != Crowded {
-		m.sessions.keep(&c.Session, &out, index, m.state.Time)
+	if err == nil && out.Refusal != EntryBudgetExceeded {
+		m.sessions.record(&c.Session, &out, index, m.state.Time)
 	}
 	return out, err
 }
 
-// keepSessions writes what the entries of a batch left in the table. What came
-// and went with the batch is never written.
-func (m *Machine) keepSessions(b engine.Batch) {
+// flushSessions writes the table's changes. Records created and deleted within the batch are
+// never written.
+func (m *Machine) flushSessions(b engine.Batch) {
 	s, space := &m.sessions, m.view.Space()
 	for _, at := range s.fresh {
-		if at.users > 0 {
+		if at.refs > 0 {
 			at.kept = true
 			b.Put(space, appendSlotKey(m.key[:0], at.index), at.data)
 		}
@@ -376,8 +370,8 @@ func (m *Machine) keepSessions(b engine.Batch) {
 		b.Delete(space, appendSlotKey(m.key[:0], index))
 	}
 	s.dead = s.dead[:0]
-	if s.lifted {
-		s.lifted = false
+	if s.floorChanged {
+		s.floorChanged = false
 		b.Put(space, floorKey, binary.LittleEndian.AppendUint64(nil, s.floor))
 	}
 }
@@ -408,7 +402,7 @@ func (m *Machine) loadSessions() error {
 	return it.Err()
 }
 
-// read takes a record into the table.
+// read adds a stored record to the table.
 func (s *sessions) read(key, value []byte) error {
 	at, entries, err := parseSlot(key, value)
 	if err != nil {
@@ -417,7 +411,7 @@ func (s *sessions) read(key, value []byte) error {
 	at.kept = true
 	s.slots = append(s.slots, at)
 	for i := range entries {
-		s.enter(at, &entries[i])
+		s.insert(at, &entries[i])
 	}
 	return nil
 }

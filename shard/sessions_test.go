@@ -96,7 +96,7 @@ func (x *attempt) check(t *rapid.T) (effects int) {
 			t.Fatalf("%+v: %s, and %s on another replica", x.command, describe(out), other)
 		}
 		switch {
-		case out.Refusal == Forgotten:
+		case out.Refusal == SessionExpired:
 		case said == "":
 			said = describe(out)
 		case said != describe(out):
@@ -118,8 +118,8 @@ func (h *harness) tell() string {
 	return fmt.Sprint(h.machine.State(), s.floor, s.outcomes, s.bytes, len(s.clients), "\n", dump(h.t, h.view))
 }
 
-// Whoever is done with its writes leaves nothing behind but its last word.
-func TestWhatIsAnsweredIsLetGo(t *testing.T) {
+// A client that has acknowledged all its writes leaves only its latest record.
+func TestAcknowledgedOutcomesAreDropped(t *testing.T) {
 	m, b := emptyMachine(t)
 	if err := m.load(); err != nil {
 		t.Fatal(err)
@@ -130,10 +130,10 @@ func TestWhatIsAnsweredIsLetGo(t *testing.T) {
 		if of.Client == 0 {
 			of.Client = 99
 		}
-		m.sessions.keep(&of, &out, i, i)
+		m.sessions.record(&of, &out, i, i)
 		m.state.Time = i
-		m.sessions.settle(i)
-		m.keepSessions(b)
+		m.sessions.finishEntry(i)
+		m.flushSessions(b)
 	}
 	s := &m.sessions
 	if len(s.clients) != 3 || s.outcomes > 60 || len(s.slots)-s.head > 2048 || s.floor != 0 {

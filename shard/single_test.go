@@ -42,7 +42,7 @@ func TestAGroupOfOneReadsNothingBeforeItsTermBegan(t *testing.T) {
 			r.VoteRecorded(v.HardState, &out)
 		}
 		for _, reply := range out.Replies {
-			r.Kept(reply, &out)
+			r.Persisted(reply, &out)
 		}
 		if len(out.Reads) > 0 {
 			t.Fatalf("a read is served at %d; 11 was committed before", r.applied)

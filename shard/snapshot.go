@@ -11,23 +11,22 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A follower that lies behind its leader's log gets the leader's state instead.
-// Raft decides who needs one and when it may be installed; the state itself
-// travels beside Raft, through the hands of the stores:
+// A follower that needs compacted entries gets a snapshot. Raft decides when to send and
+// install one; the stores transfer the data outside Raft:
 //
 //	leader    Ready        Outbox.Snapshots, and the log is pinned (R26)
 //	          SnapshotSent tells raft how it went (P-9)
-//	follower  Restore      the state is staged whole, and raft may decide
-//	          Ready        Outbox.Installs, and the replica stands still
-//	          Installed    the state is switched to: the log begins anew behind
-//	                       it, and only then the leader is answered (R27, R29)
+//	follower  Restore      the snapshot is fully staged, and raft may decide
+//	          Ready        Outbox.Installs, and the replica pauses
+//	          Installed    the snapshot is installed: the log restarts after
+//	                       it, and only then is the leader answered (R27, R29)
 
-// Staged is a state that was received whole and is no replica's yet.
+// Staged is a fully received snapshot that is not installed yet.
 type Staged struct {
 	Generation uint32
 	// Message is MsgSnap. Its metadata is that of the data (R25).
 	Message raftpb.Message
-	// Owner is the maker's own.
+	// Owner is caller data.
 	Owner any
 }
 
@@ -37,44 +36,44 @@ func (s *Staged) At() raftlog.Position {
 	return raftlog.Position{Index: m.Index, Term: m.Term}
 }
 
-// Install asks that a staged state takes the place of a replica's own.
+// Install asks the store to replace a replica's state with a staged snapshot.
 type Install struct {
 	Replica *Replica
 	Staged  *Staged
 }
 
-// transfers are the snapshots that this replica sends, one to a follower.
-type transfers []transfer
+// outgoingSnapshots are the snapshots being sent, at most one per follower.
+type outgoingSnapshots []outgoingSnapshot
 
-type transfer struct {
+type outgoingSnapshot struct {
 	to    ident.PeerID
 	index uint64 // of the snapshot, when raft asked for it
-	grace int    // ticks for which the log stays pinned; underWay: until the end
+	grace int    // ticks for which the log stays pinned, or inProgress
 }
 
-const underWay = -1
+const inProgress = -1
 
-// pinGraceTicks is how long the log stays pinned behind a snapshot that has
-// arrived: until the follower's answer to it has surely been heard.
+// pinGraceTicks is how long the log stays pinned after a snapshot has arrived. It should cover
+// the follower's response; too low a value only costs another snapshot.
 const pinGraceTicks = 40
 
-func (t *transfers) begin(to ident.PeerID, index uint64) {
+func (t *outgoingSnapshots) begin(to ident.PeerID, index uint64) {
 	for i := range *t {
 		if was := &(*t)[i]; was.to == to {
-			// Raft asks again for what is on its way still.
-			if was.grace != underWay {
+			// Raft may request a snapshot that is still being sent.
+			if was.grace != inProgress {
 				was.index = index
 			}
-			was.grace = underWay
+			was.grace = inProgress
 			return
 		}
 	}
-	*t = append(*t, transfer{to, index, underWay})
+	*t = append(*t, outgoingSnapshot{to, index, inProgress})
 }
 
-// end lets go of the log: after a grace if the snapshot has arrived, at once if
-// it has not, because the next one will be of a later state.
-func (t *transfers) end(to ident.PeerID, arrived bool) {
+// end unpins the log: after a grace period on success, and at once on failure, because the
+// next snapshot will be newer.
+func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 	for i := range *t {
 		if (*t)[i].to == to {
 			(*t)[i].grace = 0
@@ -86,7 +85,7 @@ func (t *transfers) end(to ident.PeerID, arrived bool) {
 	t.sweep()
 }
 
-func (t *transfers) tick() {
+func (t *outgoingSnapshots) tick() {
 	if len(*t) == 0 {
 		return
 	}
@@ -98,7 +97,7 @@ func (t *transfers) tick() {
 	t.sweep()
 }
 
-func (t *transfers) sweep() {
+func (t *outgoingSnapshots) sweep() {
 	kept := (*t)[:0]
 	for _, each := range *t {
 		if each.grace != 0 {
@@ -108,8 +107,8 @@ func (t *transfers) sweep() {
 	*t = kept
 }
 
-// pinned is the index behind which the log must not be forgotten.
-func (t *transfers) pinned() uint64 {
+// pinned is the index after which the log must not be compacted.
+func (t *outgoingSnapshots) pinned() uint64 {
 	least := uint64(math.MaxUint64)
 	for _, each := range *t {
 		least = min(least, each.index)
@@ -117,8 +116,8 @@ func (t *transfers) pinned() uint64 {
 	return least
 }
 
-// SnapshotSent tells how the sending of a snapshot ended, whatever the end was:
-// raft sends nothing else to the follower until it is told (P-9).
+// SnapshotSent reports the result of sending a snapshot. Always call it: raft sends nothing to
+// the follower until then (P-9).
 func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 	r.sending.end(to, arrived)
 	status := raft.SnapshotFailure
@@ -128,18 +127,17 @@ func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 	r.node.ReportSnapshot(uint64(to), status)
 }
 
-// reception is the state that this replica receives.
-type reception struct {
+// incomingSnapshot is the snapshot that this replica is receiving.
+type incomingSnapshot struct {
 	staged *Staged         // waits for raft's decision
-	held   *raftpb.Message // raft decided: what to append once D is switched
-	asked  *Staged         // what the switch is to
+	held   *raftpb.Message // accepted by raft: what to append after the install
+	asked  *Staged         // being installed
 }
 
-func (c *reception) switching() bool { return c.held != nil }
+func (c *incomingSnapshot) switching() bool { return c.held != nil }
 
-// Offer is what goes with this replica's state to a name that has not acted yet
-// and begins with it. Raft knows nothing of it; but the log is kept behind it,
-// for the newcomer to go on from there.
+// Offer returns the MsgSnap that initializes a replica which has not run yet. Raft is not
+// involved, but the log is pinned so that the newcomer can catch up.
 func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	r.sending.begin(to, r.applied)
 	return raftpb.Message{
@@ -148,10 +146,9 @@ func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	}
 }
 
-// Restore offers raft a state that is staged whole. It comes back in the next
-// Ready, among the installs or the useless ones. Restore reports false if the
-// state is not for this replica, not ahead of it, or newer than the term in
-// which it was offered: its sender no longer led then.
+// Restore offers raft a staged snapshot. The next Ready returns it in Installs or Discarded.
+// Restore reports false if the snapshot is for another replica, is not ahead of this one, or
+// has a higher term than its message, which means that the sender no longer led.
 func (r *Replica) Restore(s *Staged) bool {
 	m := &s.Message
 	switch {
@@ -164,26 +161,23 @@ func (r *Replica) Restore(s *Staged) bool {
 	return true
 }
 
-// decide has raft decide on a staged state. The decision and what follows from
-// it belong to one Ready: from the one to the other raft has the configuration
-// of the state to come, and must not be told of a change to that of the old one.
+// decide steps the staged snapshot. The result must be handled in the same Ready: raft now has
+// the snapshot's configuration and must not see a change to the old one.
 func (r *Replica) decide() {
 	if s := r.receiving.staged; s != nil {
 		_ = r.node.Step(s.Message)
 	}
 }
 
-// Switching reports whether another state is about to take the place of the
-// replica's own.
+// Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// Pinned reports whether a follower will need the log behind a snapshot.
+// Pinned reports whether an outgoing snapshot pins the log.
 func (r *Replica) Pinned() bool { return len(r.sending) > 0 }
 
-// Reached has raft answer a leader who offers a state that this replica has
-// come up to already. It installs nothing; but a leader who never learns how
-// far the replica is, because an earlier answer was lost, would offer the state
-// for ever.
+// Reached makes raft respond to a snapshot that this replica has already caught up with.
+// Nothing is installed, but a leader that missed an earlier response would otherwise offer it
+// forever.
 func (r *Replica) Reached(generation uint32, m raftpb.Message) {
 	if generation != r.generation || m.To != uint64(r.id) || m.Type != raftpb.MsgSnap || m.Snapshot == nil ||
 		m.Snapshot.Metadata.Index > r.applied || r.receiving.switching() {
@@ -192,32 +186,29 @@ func (r *Replica) Reached(generation uint32, m raftpb.Message) {
 	_ = r.node.Step(m)
 }
 
-// discard gives back a state that raft did not take: it is late, or the log has
-// come up to it meanwhile.
+// discard returns a snapshot that raft ignored, because it is stale or the log has caught up.
 func (r *Replica) discard(out *Outbox) {
 	if s := r.receiving.staged; s != nil {
 		r.receiving.staged = nil
-		out.Useless = append(out.Useless, s)
+		out.Discarded = append(out.Discarded, s)
 	}
 }
 
-// install holds back what raft wants appended behind a snapshot until the state
-// is switched to it.
+// install requests the install, and holds back raft's append until it is done.
 func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 	s := r.receiving.staged
 	invariant.True(s != nil && s.Message.Snapshot.Metadata.Index == m.Snapshot.Metadata.Index,
 		"shard %v: raft installs a snapshot that is not staged", r.shard)
 	held := *m
-	r.receiving = reception{held: &held, asked: s}
+	r.receiving = incomingSnapshot{held: &held, asked: s}
 	out.Installs = append(out.Installs, Install{Replica: r, Staged: s})
 }
 
-// Installed tells that the replica's state is now what was staged, durably,
-// with configuration conf.
+// Installed reports that the staged snapshot, with configuration conf, is durably installed.
 func (r *Replica) Installed(conf Configuration, out *Outbox) {
 	m, at := r.receiving.held, r.receiving.asked.At()
 	invariant.True(at.Index > r.applied, "shard %v installs %d over the applied %d", r.shard, at.Index, r.applied)
-	r.receiving = reception{}
+	r.receiving = incomingSnapshot{}
 	r.applied, r.durable, r.conf = at.Index, at.Index, conf
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	out.Frames = append(out.Frames, r.log.Install(at, conf.ConfState, hard))

@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Status is what a replica tells of itself.
+// Status is a point-in-time description of a replica.
 type Status struct {
 	Identity
 	Term    uint64
 	Leader  ident.PeerID // 0 if it knows none
 	Commit  uint64
 	Applied uint64
-	// Durable is how much of it would survive the loss of power.
+	// Durable is the applied index that survives a power failure.
 	Durable  uint64
 	LogBytes int
 	Conf     Configuration
@@ -28,11 +28,11 @@ type Status struct {
 	Removed, Retired bool
 	// Followers are the others, as this leader knows them.
 	Followers []Follower
-	// NeedsSnapshot are followers that this leader's log no longer reaches.
+	// NeedsSnapshot are the followers that need compacted entries.
 	NeedsSnapshot []ident.PeerID
 }
 
-// Follower is how far another member has come.
+// Follower is the replication progress of another member.
 type Follower struct {
 	Peer ident.PeerID
 	// Match is the last index that it is known to have in its log.
@@ -42,9 +42,9 @@ type Follower struct {
 }
 
 // Leads reports whether the replica leads in its own view.
-func (r *Replica) Leads() bool { return r.leading != 0 }
+func (r *Replica) Leads() bool { return r.leaderTerm != 0 }
 
-// Identity returns the replica's name.
+// Identity returns the replica's shard, generation and ID.
 func (r *Replica) Identity() Identity { return Identity{r.shard, r.generation, r.id} }
 
 // Term is the newest term that it knows of.
@@ -53,17 +53,15 @@ func (r *Replica) Term() uint64 { return r.node.BasicStatus().Term }
 // LogBytes is the memory that the log's entries take.
 func (r *Replica) LogBytes() int { return r.log.Bytes() }
 
-// Image stands for all that is kept of the replica.
+// Image returns a frame that holds the whole log.
 func (r *Replica) Image() raftlog.Frame { return r.log.Image() }
 
-// Tail is what the log promises beyond an applied state: its hard state and the
-// entries behind that position.
+// Tail returns the hard state and the entries after an applied position.
 func (r *Replica) Tail(applied raftlog.Position) (raftpb.HardState, []raftpb.Entry) {
 	return r.log.Tail(applied)
 }
 
-// Perishable reports whether it has applied what would not survive the loss of
-// power.
+// Perishable reports whether some applied entries are not durable yet.
 func (r *Replica) Perishable() bool { return r.applied > r.durable }
 
 // LogBase is the index up to which the log has been compacted.
@@ -90,7 +88,7 @@ func (r *Replica) Status() Status {
 	if r.removed {
 		s.Leader = 0
 	}
-	if r.leading != 0 {
+	if r.leaderTerm != 0 {
 		r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 			// A snapshot is on its way, or the next append would have to begin
 			// below the log.

@@ -2,20 +2,18 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// votes keeps a replica's votes honest: a vote leaves only after it was
-// recorded where the machine's death cannot take it (R4), and none leaves while
-// a leader may rely on this replica's silence (R17).
+// votes enforces two rules: a vote is sent only after it is synced to disk (R4), and none is
+// granted while a leader's lease may rely on this replica (R17).
 type votes struct {
 	recorded raftpb.HardState
 	asked    raftpb.HardState
 	// behind are messages that wait for the record, in order.
 	behind []raftpb.Message
-	// held are the ticks for which no vote is cast: a former life of the name
-	// may have promised a leader silence (P-13).
+	// held counts the ticks without any vote after a restart: the previous process may have
+	// confirmed a lease (P-13).
 	held int
-	// promised are those for which this life has: none for anybody whom the
-	// leader did not ask to take over. Renewed to silence with all that a
-	// leader says.
+	// promised counts the ticks in which only a transferee gets a vote. Each append or heartbeat
+	// from the leader resets it to silence.
 	promised, silence int
 }
 
@@ -51,11 +49,10 @@ func (v *votes) tick() {
 	v.promised = max(v.promised-1, 0)
 }
 
-// heard promises the leader silence, if m is of a leader whom raft follows.
+// heard renews the promise not to vote if m is from the current leader.
 //
-// Raft by itself refuses votes only while it knows a leader. It forgets the
-// leader when it hears of a later term from anybody, be it that an old request
-// for a vote was answered late, and then would elect another at once.
+// Raft refuses votes only while it knows a leader. Any message of a later term, even a late
+// response to an old vote request, clears the leader, and raft would then vote at once.
 func (r *Replica) heard(m *raftpb.Message) {
 	if m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return
@@ -65,8 +62,7 @@ func (r *Replica) heard(m *raftpb.Message) {
 	}
 }
 
-// takingOver is the context with which raft's candidates say that their leader
-// asked them to take over.
+// takingOver is raft's context for the vote requests of a leadership transfer.
 const takingOver = "CampaignTransfer"
 
 func (r *Replica) refusesVote(m *raftpb.Message) bool {
@@ -74,7 +70,7 @@ func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgVote && m.Type != raftpb.MsgPreVote {
 		return false
 	}
-	// Who asks for an earlier term can only be told of this one.
+	// A request of an earlier term passes: raft only rejects it with the current term.
 	broken := v.promised > 0 && string(m.Context) != takingOver && m.Term >= r.node.BasicStatus().Term
 	return v.held > 0 || broken
 }

@@ -13,7 +13,7 @@ import (
 // pending until the entry is committed or the leadership is lost.
 type writes struct {
 	queued []*Proposal
-	// pending are the entries in the log whose fate is open, at most maxRounds.
+	// pending are the proposed, uncommitted entries, at most maxRounds.
 	pending   []inLog
 	next      uint64
 	maxRounds int
@@ -21,8 +21,8 @@ type writes struct {
 	clock leaderClock
 }
 
-// inLog are the proposals of one entry. It is known by the first id in its
-// header alone: the index that it got is a guess until it is committed.
+// inLog are the proposals of one entry, identified by the first ID in its header. Its index is
+// not certain until it is committed.
 type inLog struct {
 	first     uint64
 	proposals []*Proposal
@@ -38,11 +38,10 @@ func (w *writes) wantEntry(leading uint64) bool {
 	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds
 }
 
-// take removes the proposals of the next entry from the queue, and those that
-// came too late for it.
-func (w *writes) take() (proposals, late []*Proposal, bytes int) {
+// nextBatch dequeues the proposals of the next entry, and those past their deadline.
+func (w *writes) nextBatch() (proposals, late []*Proposal, bytes int) {
 	proposals = make([]*Proposal, 0, min(len(w.queued), command.MaxCommands))
-	now, n, reach := w.clock.elapsed(), 0, 0
+	now, n, output := w.clock.elapsed(), 0, 0
 	for ; n < len(w.queued) && len(proposals) < command.MaxCommands; n++ {
 		p := w.queued[n]
 		if p.late(now) {
@@ -56,7 +55,7 @@ func (w *writes) take() (proposals, late []*Proposal, bytes int) {
 		if len(proposals) > 0 && bytes+size > command.MaxEntryBytes {
 			break
 		}
-		if reach += p.Command.Reach(); len(proposals) > 0 && reach > MaxEffects {
+		if output += p.Command.MinOutputSize(); len(proposals) > 0 && output > MaxEffects {
 			break
 		}
 		bytes += size
@@ -68,7 +67,7 @@ func (w *writes) take() (proposals, late []*Proposal, bytes int) {
 	return proposals, late, bytes
 }
 
-// abandon settles everything: what is in the log as uncertain, the rest as refused.
+// abandon fails all writes: proposed ones as unknown, queued ones as refused.
 func (w *writes) abandon(uncertain, refused *kvpb.ErrorDetail) {
 	for _, e := range w.pending {
 		for _, p := range e.proposals {
@@ -85,8 +84,8 @@ func (w *writes) abandon(uncertain, refused *kvpb.ErrorDetail) {
 
 // proposeEntry packs the queued writes into one entry.
 func (r *Replica) proposeEntry() {
-	for r.writes.wantEntry(r.leading) {
-		proposals, late, bytes := r.writes.take()
+	for r.writes.wantEntry(r.leaderTerm) {
+		proposals, late, bytes := r.writes.nextBatch()
 		for _, p := range late {
 			p.fail(r.tooLate())
 		}
@@ -97,7 +96,7 @@ func (r *Replica) proposeEntry() {
 		r.writes.next += uint64(len(proposals))
 		entry := encodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {
-			// Raft has not taken it: surely no effect.
+			// Raft dropped the proposal, so it has no effect.
 			for _, p := range proposals {
 				p.fail(r.notLeader())
 			}
@@ -120,7 +119,7 @@ func encodeEntry(h command.Header, proposals []*Proposal, bytes int) []byte {
 	return entry
 }
 
-// bind makes runs of committed entries.
+// bind splits committed entries into runs.
 func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)

@@ -231,7 +231,7 @@ func TestNoChunkIsGreaterThanAStreamAccepts(t *testing.T) {
 	m := shard.NewMachine(7, from, view, s, conf)
 	defer m.Close()
 	run := shard.Apply{Entries: []raftpb.Entry{{Index: 10, Term: 4, Data: entry}}}
-	if err := errors.Join(m.Apply(&run), m.Keep(b), e.Commit(b, false)); err != nil {
+	if err := errors.Join(m.Apply(&run), m.Flush(b), e.Commit(b, false)); err != nil {
 		t.Fatal(err)
 	}
 	source, err := Open(view, asked(5, 4), ChunkBytes)

@@ -163,7 +163,7 @@ func (a *applier) fillBatch(runs []job) (states []shard.State, bytes int64, err 
 		if i+1 < len(runs) && runs[i+1].hosted == runs[i].hosted {
 			continue
 		}
-		if err := machine.Keep(a.batch); err != nil {
+		if err := machine.Flush(a.batch); err != nil {
 			return nil, 0, err
 		}
 		if a.batch.Size() < shard.MaxEffects {
@@ -181,7 +181,7 @@ func (a *applier) fillBatch(runs []job) (states []shard.State, bytes int64, err 
 
 // Relieve implements shard.Relief.
 func (a *applier) Relieve(m *shard.Machine) error {
-	if err := m.Keep(a.batch); err != nil {
+	if err := m.Flush(a.batch); err != nil {
 		return err
 	}
 	if err := a.commitEarly(); err != nil {

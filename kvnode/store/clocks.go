@@ -126,7 +126,7 @@ const transferEvery = 4
 // avoidLeadingIfSkewed stops campaigns and transfers leadership while the clock is skewed.
 func (w *worker) avoidLeadingIfSkewed(h *replicaHandle) {
 	skewed := w.store.skewed()
-	h.replica.Reserve(skewed)
+	h.replica.SetIneligible(skewed)
 	if skewed && h.replica.Leads() && w.ticks >= h.nextTransferTick {
 		h.nextTransferTick = w.ticks + uint64(transferEvery*w.store.config.Raft.ElectionTicks)
 		h.replica.Yield(w.store.inSync)

@@ -60,9 +60,9 @@ func TestOversizedWriteErrorNamesTheRemedy(t *testing.T) {
 		outcome shard.Outcome
 		want    kvpb.Reason
 	}{
-		{expire, shard.Outcome{Refusal: shard.Crowded}, kvpb.Reason_REASON_BUSY},
-		{batch, shard.Outcome{Refusal: shard.Crowded}, kvpb.Reason_REASON_BUSY},
-		{batch, shard.Outcome{Writes: []shard.Outcome{{Refusal: shard.TooMuch}}}, kvpb.Reason_REASON_TOO_LARGE},
+		{expire, shard.Outcome{Refusal: shard.EntryBudgetExceeded}, kvpb.Reason_REASON_BUSY},
+		{batch, shard.Outcome{Refusal: shard.EntryBudgetExceeded}, kvpb.Reason_REASON_BUSY},
+		{batch, shard.Outcome{Writes: []shard.Outcome{{Refusal: shard.BatchTooLarge}}}, kvpb.Reason_REASON_TOO_LARGE},
 	} {
 		a := answerOf(&Request{Call: &kvpb.Request{}}, &c.command, &c.outcome)
 		d := a.GetError()

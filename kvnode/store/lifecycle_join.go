@@ -84,7 +84,7 @@ func (damageCleared) handle(*worker) {}
 // the generation may add the sender.
 func (h *replicaHandle) handleJoin(m *transport.Envelope) {
 	if id := h.replica.Identity(); m.Generation == id.Generation && m.From.Store() != id.Peer.Store() {
-		h.replica.Stir()
+		h.replica.Wake()
 		h.replica.Join(m.From)
 	}
 }

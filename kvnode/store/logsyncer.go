@@ -79,7 +79,7 @@ func (e replies) handle(w *worker) {
 	for _, reply := range e {
 		// A sealed replica acknowledges nothing more (R19).
 		if h := w.replicas[reply.Replica.Identity().Shard]; h != nil && h.replica == reply.Replica {
-			reply.Replica.Kept(reply, &w.out)
+			reply.Replica.Persisted(reply, &w.out)
 			w.touch(h)
 		}
 	}

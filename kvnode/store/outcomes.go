@@ -14,7 +14,7 @@ const maxPreviousBytes = 8 << 20
 // answerOf says what came of a command.
 func answerOf(r *Request, c *command.Command, out *shard.Outcome) *kvpb.Response {
 	switch {
-	case out.Refusal == shard.Forgotten, out.Refusal == shard.Crowded, out.Refusal == shard.AboveLevel:
+	case out.Refusal == shard.SessionExpired, out.Refusal == shard.EntryBudgetExceeded, out.Refusal == shard.AboveLevel:
 	case c.Kind == command.Batch:
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: batchAnswer(r, c, out)}}
 	case c.Kind == command.DeleteRange:
@@ -68,16 +68,16 @@ func refusal(r *Request, why shard.Refusal) *kvpb.ErrorDetail {
 		return refused(kvpb.Reason_REASON_NOT_A_NUMBER, r.shard(), "the value, or what shall be added to it, is not a decimal number")
 	case shard.Overflow:
 		return refused(kvpb.Reason_REASON_OVERFLOW, r.shard(), "the sum would leave the range of its kind of number")
-	case shard.Forgotten:
+	case shard.SessionExpired:
 		d := kvpb.Detail(kvpb.Reason_REASON_SESSION_EXPIRED,
 			"shard %v does not know any more what came of the first attempt; it did not apply this one", r.shard())
 		d.Shard, d.NowMs = uint64(r.shard()), r.hosted.time.Load()
 		return d
-	case shard.TooMuch:
+	case shard.BatchTooLarge:
 		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the values that the batch makes would exceed %d bytes", command.MaxMade)
 	case shard.AboveLevel:
 		return aboveLevel(r.hosted, r.proposal.Command.Level())
-	case shard.Crowded:
+	case shard.EntryBudgetExceeded:
 		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "those who wrote at the same time made values of %d MiB: send it again", command.MaxMade>>20)
 	}
 	return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the value would exceed %d bytes", command.MaxValue)

@@ -88,7 +88,7 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 func (w *worker) wakeIf(reason func(*quiescence) bool) {
 	for _, h := range w.byShard {
 		if h.quiescence.quiesced && reason(&h.quiescence) {
-			h.replica.Stir()
+			h.replica.Wake()
 			w.wake(h)
 		}
 	}
@@ -159,7 +159,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || w.store.skewed() {
 		return false
 	}
-	rest, tell, ok := h.replica.FallAsleep(after, w.isLive)
+	rest, tell, ok := h.replica.TryQuiesce(after, w.isLive)
 	if !ok {
 		return false
 	}
@@ -177,13 +177,13 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 
 // quiesceFollower quiesces a follower if it matches its leader, whose store must be live.
 func (w *worker) quiesceFollower(h *replicaHandle, m *transport.Envelope) {
-	rest := shard.Rest{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
+	rest := shard.QuiescedState{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
 	switch {
 	case w.store.config.QuiesceAfter < 0, h.rejoinReason != "", len(h.unapplied) > 0, h.touched, m.Message.Commit != m.Message.Index,
 		!w.isLive(m.From.Store()):
 		return
 	}
-	if h.replica.MayRest(m.Generation, m.From, m.To, &rest) {
+	if h.replica.MayQuiesce(m.Generation, m.From, m.To, &rest) {
 		w.quiesce(h, m.From.Store(), rest.Dead)
 	}
 }

@@ -317,7 +317,7 @@ func (w *worker) dispatch() {
 		h := w.replicas[i.Replica.Identity().Shard]
 		w.queueJob(job{hosted: h, task: installSnapshot{h, i.Staged}})
 	}
-	for _, s := range w.out.Useless {
+	for _, s := range w.out.Discarded {
 		w.discardSnapshot(s)
 	}
 	for i := range w.out.Snapshots {

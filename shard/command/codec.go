@@ -50,8 +50,8 @@ const (
 	commandHeadMax = 3 + 8 + 9*binary.MaxVarintLen64
 )
 
-// ErrNewerFormat says that a later version of Miruvor wrote the entry. It must
-// not be skipped: replicas would part.
+// ErrNewerFormat says that a later version of Miruvor wrote the entry. Skipping it would make
+// replicas diverge.
 var ErrNewerFormat = errors.New("the entry has a format of a later version")
 
 // ErrMalformed says that the entry cannot be read. Every replica finds the
@@ -138,14 +138,14 @@ func (c *Command) Size() int {
 	return size
 }
 
-// Reach is how much of values the command makes at least: a small one may write far
-// behind the end of what is there.
-func (c *Command) Reach() int {
-	reach := len(c.Value) + int(c.Kind.Offset(c.Number))
+// MinOutputSize is a lower bound on the value bytes that the command writes. A small command
+// may write at a large offset.
+func (c *Command) MinOutputSize() int {
+	size := len(c.Value) + int(c.Kind.Offset(c.Number))
 	for i := range c.Writes {
-		reach += c.Writes[i].Reach()
+		size += c.Writes[i].MinOutputSize()
 	}
-	return reach
+	return size
 }
 
 // Decoder reads the commands of an entry in turn. The slices it yields point
@@ -188,8 +188,8 @@ func Decode(entry []byte) (Header, Decoder, error) {
 	return h, d, nil
 }
 
-// Next reads the next command into c. It returns false behind the last one or
-// at the first that cannot be read; Err tells which.
+// Next reads the next command into c. It returns false at the end or at a malformed command;
+// Err tells which.
 func (d *Decoder) Next(c *Command) bool {
 	if d.left == 0 {
 		if d.err == nil && len(d.rest) > 0 {
@@ -249,8 +249,7 @@ func (d *Decoder) command(c *Command) {
 	}
 }
 
-// writes reads what a batch holds. A batch in it would be refused in the end, so
-// it is not followed.
+// writes decodes the commands of a batch. It rejects a nested batch without recursing.
 func (d *Decoder) writes(c *Command) {
 	n := d.uvarint()
 	if n > MaxBatch || n > uint64(len(d.rest)) {

@@ -46,7 +46,7 @@ func drawWrite(t *rapid.T, kind Kind) Command {
 	case SetRange:
 		c.Value, c.Number = bytes(0, 200, "value"), rapid.Int64Range(0, MaxValue-200).Draw(t, "offset")
 	case Expire:
-		c.When = When(rapid.IntRange(int(Always), int(IfCutShort)).Draw(t, "when"))
+		c.When = When(rapid.IntRange(int(Always), int(IfExpiresSooner)).Draw(t, "when"))
 	case DeleteRange:
 		c.Value, c.Number = bytes(0, 40, "end"), rapid.Int64Range(1, MaxDeletes).Draw(t, "limit")
 	case Batch:

@@ -1,8 +1,8 @@
 // Package command says what a log entry means: an envelope of commands, each
 // with the id of the proposal that waits for its outcome.
 //
-// Applying a command is a function of the state and the entry alone (RECOVERY
-// R38), so whatever decides an outcome travels in the envelope.
+// Applying a command depends on the state and the entry alone (R38), so the envelope carries
+// every input that decides an outcome.
 package command
 
 import (
@@ -12,9 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Limits of one command. Clients hear of a longer one before it is proposed.
-// They belong to the format of an entry: whoever changes one changes that too,
-// or replicas of two versions would part.
+// Limits of one command, checked before it is proposed. They are part of the entry format:
+// changing one needs a new format, or replicas of two versions would diverge.
 const (
 	MaxKey   = 4 << 10
 	MaxValue = 4 << 20
@@ -23,12 +22,12 @@ const (
 	// MaxBatch and MaxBatchBytes bound the writes of a Batch.
 	MaxBatch      = 1024
 	MaxBatchBytes = 8 << 20
-	// MaxMade bounds the values that a Batch makes. Once an entry has made as much,
-	// those of its commands that may make much of little have to come again.
+	// MaxMade bounds the value bytes that a Batch writes. Once an entry reaches it, its remaining
+	// MayMakeMore commands are refused and must be retried.
 	MaxMade = 128 << 20
 	// MaxDeletes bounds what one DeleteRange removes.
 	MaxDeletes = 1024
-	// MaxTime bounds what is said of time, in ms, so that sums do not overflow.
+	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
 	MaxTime = 1 << 62
 )
 
@@ -39,11 +38,10 @@ const (
 	MaxEntryBytes = 1 << 20
 )
 
-// Fence orders what placement drivers order: by the term of who gave the order,
-// then by number.
+// Fence orders the instructions of placement drivers: by the driver's term, then by number.
 type Fence struct{ Term, Number uint64 }
 
-// Less reports whether f holds back less than other.
+// Less reports whether f is older than other.
 func (f Fence) Less(other Fence) bool {
 	if f.Term != other.Term {
 		return f.Term < other.Term
@@ -78,11 +76,11 @@ type Lifetime uint8
 
 const (
 	Forever Lifetime = iota
-	// For so many ms from the time of the entry.
+	// For expires Ms after the time of the entry.
 	For
-	// Until that many ms since 1970.
+	// Until expires at Ms since 1970.
 	Until
-	// AsBefore is as long as the record that is replaced.
+	// AsBefore keeps the expiry of the replaced record.
 	AsBefore
 )
 
@@ -99,19 +97,18 @@ type When uint8
 const (
 	Always When = iota
 	IfForever
-	IfMortal
+	IfHasTTL
 	IfLater
 	IfSooner
-	// IfCutShort: it has one, and the one asked for is sooner.
-	IfCutShort
+	// IfExpiresSooner: the record has an expiry, and the new one is sooner (Redis: XX LT).
+	IfExpiresSooner
 )
 
-// Session names a write so that it takes effect once, however often it is
-// proposed (RECOVERY R36).
+// Session identifies a write so that it takes effect once, however often it is proposed (R36).
 type Session struct {
 	Client   uint64 // 0: no session
 	Sequence uint64
-	// AnsweredBelow: nobody will ask about lower sequences again.
+	// AnsweredBelow: the client will not retry lower sequences.
 	AnsweredBelow uint64
 	// FirstSent is when it was sent first, in ms since 1970.
 	FirstSent uint64
@@ -140,8 +137,8 @@ func (c *Command) Reads() bool {
 	return c.Kind != Put || c.Condition.Guard != Unguarded || c.ReturnPrevious || c.Expiry.Lifetime != Forever
 }
 
-// MayMakeMore reports whether the command may have all replicas write, or its proposer
-// answer, far more than it carries: what the key held before.
+// MayMakeMore reports whether the command may write or return far more bytes than it carries,
+// namely the key's previous value.
 func (c *Command) MayMakeMore() bool {
 	switch c.Kind {
 	case Reap, Tick, DeleteRange:
@@ -150,15 +147,14 @@ func (c *Command) MayMakeMore() bool {
 	return kinds[c.Kind].rewrites || c.ReturnPrevious || c.Condition.Guard != Unguarded
 }
 
-// Header opens an envelope. The i-th command of the entry belongs to proposal
-// (Proposer, First+i). No two proposals ever share an id: peer ids are never
-// reused, and a replica that resumes its name starts at a sequence that holds
-// the new boot in its upper bits.
+// Header starts an envelope. The i-th command of the entry belongs to proposal (Proposer,
+// First+i). Proposal IDs are unique: peer IDs are never reused, and a replica that resumes its
+// ID starts at a sequence with the new boot in its upper bits.
 type Header struct {
 	Proposer ident.PeerID
 	First    uint64
-	// Time is the proposer's clock in ms since 1970, never behind an earlier
-	// envelope's of the shard. Expiry is judged by it alone (RECOVERY R34).
+	// Time is the proposer's clock in ms since 1970, never lower than in an earlier entry of the
+	// shard. It alone decides expiry (R34).
 	Time  uint64
 	Count int
 	// Level selects the format: the highest Level of the commands. Zero is

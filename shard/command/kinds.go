@@ -17,16 +17,16 @@ const (
 	// Increment adds Number to the decimal integer under Key; an absent key
 	// counts as 0.
 	Increment
-	// RaiseFence lets no order stand that was given under a lesser Fence. It
+	// RaiseFence invalidates membership changes with a lower Fence. It
 	// has no key.
 	RaiseFence
 	// IncrementFloat adds the decimal number in Value; an absent key counts as 0.
 	IncrementFloat
-	// Append adds Value behind what Key holds.
+	// Append appends Value to the value of Key.
 	Append
-	// SetRange puts Value into what Key holds, at Number.
+	// SetRange writes Value into the value of Key at offset Number.
 	SetRange
-	// Expire gives what Key holds another Expiry, if When allows.
+	// Expire sets the Expiry of Key, if When allows.
 	Expire
 	// Batch does Writes in their order: with Atomic all of them or none.
 	Batch
@@ -36,7 +36,7 @@ const (
 	// Reap removes what Key holds, if it has expired and is of the version of
 	// the Condition: what a leader found in the index of expiries.
 	Reap
-	// Tick does nothing: the entry is there for its time.
+	// Tick only advances the time of the shard.
 	Tick
 	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
 	RaiseLevel

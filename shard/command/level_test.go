@@ -76,7 +76,7 @@ func TestSetBitNeedsTheSecondLevel(t *testing.T) {
 		if _, _, err := decode(encode(Header{Level: level.First}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("kind %d at level 1: %v", c.Kind, err)
 		}
-		if _, got, err := decode(encode(Header{Level: level.Replicated}, []Command{c})); err != nil || got[0].Reach() != MaxValue {
+		if _, got, err := decode(encode(Header{Level: level.Replicated}, []Command{c})); err != nil || got[0].MinOutputSize() != MaxValue {
 			t.Errorf("at level 2: %+v, %v", got, err)
 		}
 	}

@@ -29,7 +29,7 @@ func (c *Command) Validate() error {
 		return err
 	}
 	if c.Session.Client != 0 && c.Session.Sequence == 0 {
-		return fmt.Errorf("the session counts its writes from 1")
+		return fmt.Errorf("session sequence numbers start at 1")
 	}
 	if c.Kind == Batch {
 		return c.checkWrites()
@@ -90,9 +90,9 @@ func (c *Command) checkCondition() error {
 	case len(c.Condition.Value) > MaxValue:
 		return tooLarge("value of the condition", len(c.Condition.Value), MaxValue)
 	case c.Kind == Reap && guard != IfVersion:
-		return fmt.Errorf("what has expired is removed by its version")
+		return fmt.Errorf("a Reap needs a version condition")
 	case guard != Unguarded && (c.Kind == Batch || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
-		return fmt.Errorf("conditions belong to the writes of one key")
+		return fmt.Errorf("only single-key writes can have a condition")
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (c *Command) checkExpiry() error {
 		return fmt.Errorf("only Put and Expire set an expiry")
 	case c.Kind == Expire && e.Lifetime == AsBefore:
 		return fmt.Errorf("an Expire cannot keep the expiry: give ttl_ms, at_ms or never")
-	case c.When > IfCutShort, c.When != Always && c.Kind != Expire:
+	case c.When > IfExpiresSooner, c.When != Always && c.Kind != Expire:
 		return fmt.Errorf("there is no restriction of kind %d here", c.When)
 	}
 	return nil
@@ -119,7 +119,7 @@ func (c *Command) checkWrites() error {
 	for i := range c.Writes {
 		w := &c.Writes[i]
 		if w.Kind == Batch || w.Kind == DeleteRange || w.Kind == RaiseFence || w.Kind == Tick || w.Boundary() || w.Session != (Session{}) {
-			return fmt.Errorf("write %d: a batch holds writes of one key each, without sessions of their own", i)
+			return fmt.Errorf("write %d: a batch holds only single-key writes without their own session", i)
 		}
 		if err := w.Validate(); err != nil {
 			return fmt.Errorf("write %d: %w", i, err)

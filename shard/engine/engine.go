@@ -1,9 +1,9 @@
-// Package engine is the contract that a shard asks of an ordered key-value
-// store: many key spaces over one write-ahead log.
+// Package engine defines the ordered key-value store that a shard needs: many key spaces over
+// one write-ahead log.
 //
-// Two engines honour it: kvnode/rocks (RocksDB, a column family per space) and
-// shard/engine/mem (the reference, whose crashes can be staged).
-// shard/engine/enginetest is the suite that both must pass.
+// It has two implementations: kvnode/rocks (RocksDB, a column family per space) and
+// shard/engine/mem (the reference, with simulated crashes). Both must pass
+// shard/engine/enginetest.
 package engine
 
 import "errors"
@@ -12,8 +12,7 @@ import "errors"
 // after the space was dropped.
 type Space uint32
 
-// Local is the space that every engine has from birth. It holds what belongs
-// to the store and not to a shard.
+// Local always exists. It holds the store's own data, as opposed to a shard's.
 const Local Space = 0
 
 // ErrNoSpace says that a space was never created or has been dropped. A batch
@@ -46,7 +45,7 @@ type Engine interface {
 	// View pins a space for reading.
 	View(Space) (View, error)
 
-	// Import begins a space that is made whole: see Importer.
+	// Import starts building a space atomically: see Importer.
 	Import() (Importer, error)
 
 	// NewBatch returns an empty batch. Release it after use.
@@ -65,14 +64,13 @@ type Engine interface {
 	Close() error
 }
 
-// Importer builds one space beside all others from a sorted stream. Until
-// Finish nothing of it can be seen, and a crash leaves nothing of it. Not safe
-// for concurrent use.
+// Importer builds a new space from a sorted stream. Until Finish the space is invisible and a
+// crash discards it. Not safe for concurrent use.
 type Importer interface {
 	// Add takes the next key, greater than the one before. Both are copied in.
 	Add(key, value []byte) error
-	// Finish makes the space with all that was added; durable on return. The
-	// limit of spaces does not hold for it, since it takes the place of another.
+	// Finish creates the space; durable on return. It is exempt from the space limit, since it
+	// replaces another space.
 	Finish() (Space, error)
 	// Abort gives up what was added. After Finish it has no effect.
 	Abort()
@@ -97,16 +95,14 @@ type View interface {
 	Space() Space
 	// Get returns the newest committed value, as a copy that the caller owns.
 	Get(key []byte) (value []byte, ok bool, err error)
-	// GetMany returns for each key the newest committed value, of a moment of its
-	// own during the call: found is called for them in turn, and value is valid only
-	// during that call. A key that cannot be read fails alone: found is not called
-	// for it, and the first such error is returned.
+	// GetMany calls found for each key in order with its newest committed value, which is valid
+	// only during that call. The keys are not read from one snapshot. A key that cannot be read
+	// fails alone: found is not called for it, and the first such error is returned.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// Iterate returns an iterator over lower <= key < upper as of this moment.
 	// A nil bound is open.
 	Iterate(lower, upper []byte) (Iterator, error)
-	// Export iterates over the whole space as of this moment, for a copy of it:
-	// what it reads does not push out what others read again and again.
+	// Export iterates over a snapshot of the whole space without filling the cache.
 	Export() (Iterator, error)
 	// Size estimates what the space holds now.
 	Size() Size
@@ -122,10 +118,9 @@ type Size struct {
 	Bytes uint64 // on disk, compressed, and in memory
 }
 
-// Iterator walks a point-in-time picture of a space. It starts nowhere: call
-// First, Last or a Seek before Key. Every move returns Valid; Next and Prev of
-// an iterator that is not valid leave it so. It holds its view until Close. Not
-// safe for concurrent use.
+// Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek
+// before Key. Every move returns Valid; Next and Prev leave an invalid iterator invalid. It
+// holds its view until Close. Not safe for concurrent use.
 type Iterator interface {
 	First() bool
 	Last() bool

@@ -40,7 +40,7 @@ func TestCompactTo(t *testing.T) {
 	}
 }
 
-// What the state machine has not taken in is not forgotten.
+// Unapplied entries are not compacted.
 func TestCompactionStopsAtTheAppliedIndex(t *testing.T) {
 	l := long(11)
 	l.Append(raftpb.HardState{}, []raftpb.Entry{{Index: 12, Term: 1}, {Index: 13, Term: 1}})
@@ -76,8 +76,7 @@ func TestARestoredLogLeavesTheRestAlone(t *testing.T) {
 	}
 }
 
-// The configuration is the log's own: neither who gave it nor who asked for
-// it can change it.
+// The log copies the configuration on the way in and out.
 func TestTheConfigurationIsNotShared(t *testing.T) {
 	given := raftpb.ConfState{Voters: []uint64{1, 2, 3}}
 	l := New(7, 1, 9, Position{1, 1}, given, 1)

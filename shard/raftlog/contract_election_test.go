@@ -45,8 +45,8 @@ func TestContractAForgottenLogLosesAWrite(t *testing.T) {
 	}
 }
 
-// In the same scene a fresh name saves the write: its votes do not count, so
-// nobody leads until the group is formed anew from what 1 has applied.
+// In the same scenario a new ID saves the write: its votes do not count, so there is no leader
+// until the group is recovered from what 1 has applied.
 func TestContractAFreshNameCannotElect(t *testing.T) {
 	g := acknowledgedByTwo(t)
 	former := g.members[2]
@@ -94,8 +94,8 @@ func TestContractAForgottenLogIsNeverFilled(t *testing.T) {
 	}
 }
 
-// Whoever is asked votes, member or not. What protects an election is that
-// the candidate counts only the members it knows.
+// Non-members vote when asked. Elections are safe because the candidate counts only the
+// members it knows.
 func TestContractVotesOfStrangersDoNotCount(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	stranger := g.join(99, raftlog.Position{Index: 1, Term: 1}, 1, 2, 3)
@@ -195,26 +195,26 @@ func TestContractALateAcknowledgementCommits(t *testing.T) {
 func TestContractAnUnappliedChangeForbidsCampaigning(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
-	heir := g.members[2]
-	heir.lazy = true
+	transferee := g.members[2]
+	transferee.lazy = true
 	leader.reconfigure(4)
 	g.tick(2, 1)
-	if heir.node.BasicStatus().Commit <= heir.at.Index {
-		t.Fatal("the scene is not set: the heir knows of no commit")
+	if transferee.node.BasicStatus().Commit <= transferee.at.Index {
+		t.Fatal("the scene is not set: the transferee knows of no commit")
 	}
 
 	leader.node.TransferLeader(2)
 	g.settle()
-	if heir.node.BasicStatus().RaftState != raft.StateFollower {
-		t.Fatal("the heir campaigns")
+	if transferee.node.BasicStatus().RaftState != raft.StateFollower {
+		t.Fatal("the transferee campaigns")
 	}
 	g.tick(11, 1, 3) // the transfer times out
-	heir.wake()
+	transferee.wake()
 	g.settle()
 	leader.node.TransferLeader(2)
 	g.settle()
-	if !heir.leads() {
-		t.Fatal("the heir does not lead, though it applied the change")
+	if !transferee.leads() {
+		t.Fatal("the transferee does not lead, though it applied the change")
 	}
 }
 

@@ -69,9 +69,8 @@ func TestContractAReplacementEndsWhenFollowersKnow(t *testing.T) {
 	}
 }
 
-// A change that is proposed while another one may be pending becomes an empty
-// entry, and nobody is told. Only the applied configuration says what became
-// of a change.
+// A change proposed while another may be pending silently becomes an empty entry. Only the
+// applied configuration shows the result.
 func TestContractAChangeIsDroppedSilently(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)

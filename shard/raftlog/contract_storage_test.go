@@ -50,8 +50,8 @@ func TestContractAppliedBeyondCommit(t *testing.T) {
 	}
 }
 
-// A replica never checks whom a message is for: one for the former incarnation
-// kills the next. Whoever delivers must check.
+// Raft never checks a message's recipient: one for the former incarnation crashes the next.
+// The caller must check.
 func TestContractMessagesForAnotherAreTaken(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)

@@ -55,7 +55,7 @@ type member struct {
 	// slow members never hear that what they append is written.
 	slow bool
 
-	// lend sees every message before anything is done with it; nil is nobody.
+	// lend, if not nil, sees every message before it is processed.
 	lend func(raftpb.Message)
 }
 

@@ -6,18 +6,17 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Kind says how a frame changes what was kept of a replica before it.
+// Kind says how a frame changes a replica's persisted log.
 type Kind uint8
 
 const (
-	// Append adds entries behind the last one, or in place of those from the
-	// first entry's index on, and replaces the hard state if it is not empty.
+	// Append adds entries, overwriting any from the first entry's index on, and replaces the hard
+	// state if it is not empty.
 	Append Kind = iota + 1
-	// Image replaces all that was kept: position, hard state and entries.
-	// It is the only kind that may lower the last index without a conflict.
+	// Image replaces the whole log: position, hard state and entries. Only this kind may lower the
+	// last index without a conflict.
 	Image
-	// Reset drops all entries: the log goes on behind the position, where a
-	// snapshot was installed.
+	// Reset drops all entries. The log continues after the installed snapshot.
 	Reset
 	// Forget says that the replica is gone from this store.
 	Forget
@@ -26,8 +25,8 @@ const (
 // Position is the index and term of an entry.
 type Position struct{ Index, Term uint64 }
 
-// Frame is what one replica's log changed in one turn. It must have reached
-// the store's segments before a message that depends on it leaves.
+// Frame is one change to a replica's log. It must be in the store's segments before a message
+// that depends on it is sent.
 type Frame struct {
 	Kind       Kind
 	Shard      ident.ShardID
@@ -40,7 +39,7 @@ type Frame struct {
 	Entries   []raftpb.Entry   // contiguous; never modified again
 }
 
-// Bytes estimates what the frame takes where it is kept.
+// Bytes estimates the persisted size of the frame.
 func (f *Frame) Bytes() int {
 	n := 64
 	for i := range f.Entries {
@@ -49,7 +48,7 @@ func (f *Frame) Bytes() int {
 	return n
 }
 
-// Kept is what the frames of one replica add up to.
+// Kept is a replica's persisted log: the result of replaying its frames.
 type Kept struct {
 	Shard      ident.ShardID
 	Generation uint32

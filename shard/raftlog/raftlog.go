@@ -1,11 +1,10 @@
 // Package raftlog keeps one replica's Raft log and hard state in memory.
 //
-// It implements raft.Storage for etcd-raft, and yields, for every change, the
-// frame that the store mirrors into its segments: the log lives in memory, not
-// only in this process.
+// It implements raft.Storage and returns a frame for every change. The store copies the frames
+// to its segments, so that the log survives the process.
 //
-// A Log belongs to the worker that owns the replica. The entry slices that it
-// hands out are never modified afterwards, so they may travel.
+// A Log belongs to the replica's worker. The entry slices that it returns are never modified,
+// so other goroutines may read them.
 package raftlog
 
 import (
@@ -19,8 +18,8 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// Log is a replica's log. Invariant: base.Index <= applied.Index, because no
-// replica forgets what its state machine has not taken in (RECOVERY R28).
+// Log is a replica's log. Invariant: base.Index <= applied.Index, because unapplied entries
+// are never compacted (R28).
 type Log struct {
 	shard      ident.ShardID
 	generation uint32
@@ -36,8 +35,7 @@ type Log struct {
 	conf    raftpb.ConfState // as of applied
 }
 
-// New returns the log of a replica whose applied state stands at applied, with
-// the configuration conf, and that keeps nothing beyond it. Its term is at
+// New returns an empty log that starts at applied, with configuration conf and a term of at
 // least floor.
 func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Position, conf raftpb.ConfState, floor uint64) *Log {
 	return &Log{
@@ -45,28 +43,26 @@ func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Posi
 		base:    applied,
 		applied: applied,
 		conf:    cloneConf(conf),
-		// A hard state is never empty and never commits less than the base:
-		// etcd-raft panics on the second and lets terms run backwards on the
-		// first (RECOVERY P-4).
+		// An empty hard state would let terms run backwards, and etcd-raft panics on a commit index
+		// below the base (P-4).
 		hard: raftpb.HardState{Term: max(applied.Term, floor), Commit: applied.Index},
 	}
 }
 
-// Restore returns the log of a replica that goes on under its name with what
-// was kept of it (RECOVERY R30). It fails if the parts do not fit.
+// Restore rebuilds the log of a replica that resumes its ID (R30). It fails if the persisted
+// log and the applied state are inconsistent.
 func Restore(kept Kept, applied Position, conf raftpb.ConfState, floor uint64) (*Log, error) {
 	l := New(kept.Shard, kept.Generation, kept.Peer, applied, conf, floor)
 	if applied.Index+1 <= kept.Base.Index {
-		return nil, fmt.Errorf("the log begins behind %d, the state ends at %d", kept.Base.Index, applied.Index)
+		return nil, fmt.Errorf("the log starts after %d, the state ends at %d", kept.Base.Index, applied.Index)
 	}
-	// Clipped, so that append does not write into the rest of somebody's array.
+	// Clipped, so that append does not write into the caller's array.
 	l.base, l.entries = kept.Base, slices.Clip(kept.Entries)
 	if applied.Index > kept.Last().Index {
-		// The state was synced further than the log was published: nothing of
-		// the log is news.
+		// The synced state is ahead of the persisted log, which is therefore obsolete.
 		l.base, l.entries = applied, nil
 	} else if t := l.termOf(applied.Index); t != applied.Term {
-		// What is kept beyond a state of another term has been overwritten.
+		// The log conflicts with the state: its entries have been overwritten.
 		l.base, l.entries = applied, nil
 	}
 	for i := range l.entries {
@@ -127,9 +123,9 @@ func (l *Log) LastIndex() (uint64, error) { return l.last().Index, nil }
 // FirstIndex implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
 
-// Snapshot implements raft.Storage. It is the metadata of the state machine as
-// it stands, so that a follower which has just joined is in its configuration
-// (P-10); the state itself travels beside Raft (R25).
+// Snapshot implements raft.Storage. It returns the current applied metadata, so that a
+// follower that just joined is in its configuration (P-10). The data is sent outside Raft
+// (R25).
 func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	if l.applied.Index == 0 {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
@@ -139,9 +135,8 @@ func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	}}, nil
 }
 
-// Install lets the log go on behind p, where the state machine stands now with
-// configuration conf, and returns the frame that says so. Hard replaces the
-// hard state if it is not empty.
+// Install resets the log to a snapshot at p with configuration conf, and returns the Reset
+// frame. A non-empty hard replaces the hard state.
 func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) Frame {
 	invariant.True(p.Index > l.applied.Index, "raftlog: %v installs %d over the applied %d", l.peer, p.Index, l.applied.Index)
 	if !raft.IsEmptyHardState(hard) {
@@ -172,7 +167,7 @@ func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
 	}
 }
 
-// splice puts entries behind the last one or over a conflicting tail.
+// splice appends entries, overwriting a conflicting tail.
 func (l *Log) splice(entries []raftpb.Entry) {
 	first := entries[0].Index
 	invariant.True(first > l.base.Index && first <= l.last().Index+1,
@@ -182,8 +177,7 @@ func (l *Log) splice(entries []raftpb.Entry) {
 		l.bytes -= size(&l.entries[i])
 	}
 	if keep < uint64(len(l.entries)) {
-		// The tail may be in others' hands: cap the slice, so that append
-		// moves instead of overwriting.
+		// The tail may be shared: cap the slice, so that append copies it.
 		l.entries = l.entries[:keep:keep]
 	}
 	l.entries = append(l.entries, entries...)
@@ -224,8 +218,7 @@ func (l *Log) Compact(index uint64) {
 	}
 }
 
-// CompactTo forgets the oldest entries until at most keep bytes of them are
-// left, but none behind floor.
+// CompactTo drops the oldest entries until at most keep bytes remain, but none after floor.
 func (l *Log) CompactTo(keep int, floor uint64) {
 	index, left := l.base.Index, l.bytes
 	for i := range l.entries {
@@ -238,9 +231,9 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 	l.Compact(index)
 }
 
-// CutOwn forgets what stands behind index if the replica may have appended it as
-// the leader of its newest term, for which it stood, and reports whether there was
-// anything. The entries leave with the next Image.
+// CutOwn truncates the log after index if the replica campaigned in its newest term and so may
+// have appended those entries as leader. It reports whether it dropped any. The next Image
+// persists the truncation.
 func (l *Log) CutOwn(index uint64) bool {
 	if l.hard.Vote != uint64(l.peer) || l.last().Term != l.hard.Term || index >= l.last().Index {
 		return false
@@ -255,7 +248,7 @@ func (l *Log) CutOwn(index uint64) bool {
 	return true
 }
 
-// Image returns the frame that alone stands for the whole log.
+// Image returns a frame that holds the whole log.
 func (l *Log) Image() Frame {
 	return Frame{
 		Kind: Image, Shard: l.shard, Generation: l.generation, Peer: l.peer,
@@ -263,8 +256,7 @@ func (l *Log) Image() Frame {
 	}
 }
 
-// Tail returns the hard state and the entries that a state at applied, which is
-// not behind the base, has not taken in.
+// Tail returns the hard state and the entries after applied, which must not be below the base.
 func (l *Log) Tail(applied Position) (raftpb.HardState, []raftpb.Entry) {
 	invariant.True(applied.Index >= l.base.Index && applied.Index <= l.last().Index,
 		"raftlog: %v has (%d, %d], and its state stands at %d", l.peer, l.base.Index, l.last().Index, applied.Index)

@@ -151,7 +151,7 @@ func TestAReadIsCutAtItsSize(t *testing.T) {
 	}
 }
 
-// What does not fit together must not come to life (R30).
+// Restore rejects a log that is inconsistent with the state (R30).
 func TestARestoreThatDoesNotFit(t *testing.T) {
 	entries := []raftpb.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 3}}
 	kept := func(commit uint64) Kept {
@@ -168,7 +168,7 @@ func TestARestoreThatDoesNotFit(t *testing.T) {
 		last    uint64
 	}{
 		{"all is well", kept(6), Position{6, 2}, 1, "", 3, 4, 7},
-		{"the state ends before the log begins", kept(6), Position{4, 2}, 1, "begins behind 5", 0, 0, 0},
+		{"the state ends before the log begins", kept(6), Position{4, 2}, 1, "starts after 5", 0, 0, 0},
 		{"the log ends before its commit", kept(9), Position{6, 2}, 1, "before its commit index 9", 0, 0, 0},
 		{"the state is of another term: the tail is void", kept(6), Position{6, 3}, 1, "", 3, 4, 6},
 		{"the state knows a later term: the vote is void", kept(5), Position{6, 8}, 1, "", 8, 0, 6},

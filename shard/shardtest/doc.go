@@ -3,8 +3,8 @@
 // around them (workers, appliers, the record of votes, segments, the network)
 // is here in its simplest form and can be held back line by line.
 //
-// A scene is a file of blocks. The lines above ---- are done in order, then
-// the group runs until nothing moves; below stands what there was to hear:
+// A scene is a datadriven file. The lines above ---- run in order, then the group runs until
+// it is idle. The expected output follows:
 //
 //	put a=1 via 1
 //	put b=2 via 1

@@ -30,7 +30,7 @@ type Group struct {
 	cut    map[link]bool   // partitioned: messages are lost
 	held   map[hold]bool
 
-	said strings.Builder // what the block has to tell
+	said strings.Builder // output of the current block
 }
 
 // link is one direction between two members.
@@ -84,7 +84,7 @@ type member struct {
 	asked   int // requests without an answer
 }
 
-// newMember founds the member's space: the group begins behind index 1.
+// newMember initializes the member's space at index 1.
 func newMember(number int, conf raftpb.ConfState) (*member, error) {
 	m := &member{number: number, engine: mem.New(mem.Options{})}
 	space, err := m.engine.CreateSpace()
@@ -106,7 +106,7 @@ func newMember(number int, conf raftpb.ConfState) (*member, error) {
 	return m, m.engine.Commit(b, true)
 }
 
-// start begins a life with what the one before it left.
+// start starts the member from its persisted state.
 func (m *member) start(c shard.Config, resumed bool) error {
 	space := m.engine.Spaces()[1]
 	view, err := m.engine.View(space)
@@ -128,19 +128,19 @@ func (m *member) start(c shard.Config, resumed bool) error {
 		return err
 	}
 	m.machine = shard.NewMachine(theShard, m.kept.Peer, view, state, conf)
-	m.keep(m.replica.Image())
+	m.persist(m.replica.Image())
 	return nil
 }
 
-// crash ends the life of the process. The engine and the frames stay.
+// crash kills the process. The engine and the frames survive.
 func (m *member) crash() {
 	m.engine = m.engine.ProcessCrash()
 	m.replica, m.machine = nil, nil
 	m.out, m.applies, m.votes, m.asked = shard.Outbox{}, nil, nil, 0
 }
 
-// lose takes the log of a member that crashed. Its next life has a new name, and
-// keeps only what was applied (R6).
+// lose deletes a crashed member's log. It restarts with a new ID and only its applied state
+// (R6).
 func (m *member) lose() error {
 	view, err := m.engine.View(m.engine.Spaces()[1])
 	if err != nil {
@@ -169,8 +169,8 @@ func (g *Group) waiting() int {
 	return n
 }
 
-// keep does what a store's segments do with a frame.
-func (m *member) keep(f raftlog.Frame) {
+// persist does what a store's segments do with a frame.
+func (m *member) persist(f raftlog.Frame) {
 	if f.Kind == raftlog.Image {
 		m.kept.Base, m.kept.HardState = f.Base, f.HardState
 		m.kept.Entries = slices.Clone(f.Entries)

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Who looks sees a group that has come to rest.
+// Each inspection first runs the group until it is idle.
 
-// status tells what a replica says of itself.
+// status prints a replica's status.
 func (g *Group) status(m *member) error {
 	if err := g.run(); err != nil {
 		return err
@@ -27,7 +27,7 @@ func (g *Group) status(m *member) error {
 
 func (g *Group) tellStatus(m *member) {
 	s := m.replica.Status()
-	role := "follows nobody"
+	role := "has no leader"
 	switch {
 	case s.Removed:
 		role = "has left"

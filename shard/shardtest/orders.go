@@ -45,7 +45,7 @@ func (g *Group) order(words []string) error {
 	return g.tell(via, via.replica.Change(c))
 }
 
-// tell says why an order has no effect. It is nothing that a scene fails by.
+// tell prints why an instruction has no effect. The scene continues.
 func (g *Group) tell(m *member, why error) error {
 	if why != nil {
 		g.say("%d: %v", m.number, why)
@@ -82,7 +82,7 @@ func parseFence(word string) (f shard.Fence, err error) {
 	return f, err
 }
 
-// tellOrders tells what a member knows that orders must not undo.
+// tellOrders prints a member's fence and departed IDs.
 func (g *Group) tellOrders(m *member) error {
 	if err := g.run(); err != nil {
 		return err

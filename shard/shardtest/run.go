@@ -14,7 +14,7 @@ import (
 // maxRounds bounds how long a group may keep itself busy without time passing.
 const maxRounds = 1000
 
-// run lets everything move that is not held, until nothing does.
+// run steps everything that is not held until the group is idle.
 func (g *Group) run() error {
 	for range maxRounds {
 		moved := g.deliver()
@@ -22,7 +22,7 @@ func (g *Group) run() error {
 			if m.replica == nil {
 				continue
 			}
-			moved = g.turn(m) || moved
+			moved = g.runWorker(m) || moved
 			moved = g.record(m) || moved
 			applied, err := g.apply(m)
 			if err != nil {
@@ -39,8 +39,8 @@ func (g *Group) run() error {
 
 func (g *Group) holds(what string, n int) bool { return g.held[hold{what, link{from: n}}] }
 
-// turn is a worker's: frames are kept before anything leaves.
-func (g *Group) turn(m *member) bool {
+// runWorker acts as the worker: it persists frames, then sends messages.
+func (g *Group) runWorker(m *member) bool {
 	if g.holds("turns", m.number) || !m.replica.HasWork() {
 		return false
 	}
@@ -51,10 +51,10 @@ func (g *Group) turn(m *member) bool {
 
 func (g *Group) dispatch(m *member) {
 	for _, f := range m.out.Frames {
-		m.keep(f)
+		m.persist(f)
 	}
 	for _, reply := range m.out.Replies {
-		m.replica.Kept(reply, &m.out)
+		m.replica.Persisted(reply, &m.out)
 	}
 	for _, s := range m.out.Sends {
 		// Members share memory; on the wire a message would be a copy (P-19).
@@ -69,7 +69,7 @@ func (g *Group) dispatch(m *member) {
 	m.out.Reset()
 }
 
-// record is the record writer's: all votes are written.
+// record persists all pending votes.
 func (g *Group) record(m *member) bool {
 	if g.holds("votes", m.number) || len(m.votes) == 0 {
 		return false
@@ -82,7 +82,7 @@ func (g *Group) record(m *member) bool {
 	return true
 }
 
-// apply is the applier's: all runs in one batch, answers after the commit.
+// apply acts as the applier: all runs in one batch, answers after the commit.
 func (g *Group) apply(m *member) (bool, error) {
 	if g.holds("applies", m.number) || len(m.applies) == 0 {
 		return false, nil
@@ -96,7 +96,7 @@ func (g *Group) apply(m *member) (bool, error) {
 		}
 		at[i] = m.machine.State().Applied
 	}
-	if err := m.machine.Keep(b); err != nil {
+	if err := m.machine.Flush(b); err != nil {
 		return true, err
 	}
 	if err := m.engine.Commit(b, false); err != nil {
@@ -105,13 +105,13 @@ func (g *Group) apply(m *member) (bool, error) {
 	m.machine.Committed()
 	for i := range m.applies {
 		m.replica.Applied(&m.applies[i], at[i])
-		settle(m.applies[i].Bound)
+		complete(m.applies[i].Bound)
 	}
 	m.applies = nil
 	return true, nil
 }
 
-func settle(all []shard.Bound) {
+func complete(all []shard.Bound) {
 	for _, b := range all {
 		for _, p := range b.Proposals {
 			p.Done(p)
@@ -149,8 +149,7 @@ func (g *Group) tick(members []*member) error {
 	return g.run()
 }
 
-// elect makes a member stand at once, as if its leader had asked it to. One
-// that already stands begins anew.
+// elect makes a member campaign at once, as in a transfer. A candidate starts over.
 func (g *Group) elect(m *member) error {
 	term := m.replica.Status().Term
 	m.replica.Step(generation, raftpb.Message{Type: raftpb.MsgTimeoutNow, To: uint64(m.kept.Peer)})
@@ -168,7 +167,7 @@ func (g *Group) elect(m *member) error {
 	return nil
 }
 
-// restart begins the next life of a member that crashed.
+// restart starts a crashed member.
 func (g *Group) restart(m *member) error {
 	err := m.start(g.config, true)
 	if err == nil {
@@ -177,7 +176,7 @@ func (g *Group) restart(m *member) error {
 	return err
 }
 
-// join lets a member ask all others that it reaches to take it in.
+// join sends a member's join request to all reachable members.
 func (g *Group) join(m *member) error {
 	for _, other := range g.members {
 		if other != m && other.replica != nil && !g.cut[link{m.number, other.number}] {

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// Run plays every scene below dir. With -rewrite it writes down what it hears.
+// Run runs every scene below dir. With -rewrite it updates the expected output.
 func Run(t *testing.T, dir string) {
 	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		// Election jitter comes from crypto/rand (P-18).
@@ -39,7 +39,7 @@ func lines(d *datadriven.TestData) []string {
 // scene is a play in progress.
 type scene struct{ group *Group }
 
-// play does a block and returns what there was to hear.
+// play runs a block and returns its output.
 func (s *scene) play(block []string) string {
 	for _, line := range block {
 		words := strings.Fields(line)

@@ -53,13 +53,13 @@ func getMany(t *testing.T, s *store) {
 	equal(t, "unordered, twice, missing, deleted, empty", ask("c", "a", "x", "c", "d", "b", "", "a"), "3,1,none,3,none,,none,1")
 	s.write(t, engine.Local, "=0")
 	equal(t, "the empty key", ask("", "a"), "0,1")
-	great := strings.Repeat("g", 100<<10)
-	s.write(t, engine.Local, "great="+great)
-	equal(t, "great ones among little ones", ask("a", "great", "x", "great", "c"), "1,"+great+",none,"+great+",3")
+	large := strings.Repeat("g", 100<<10)
+	s.write(t, engine.Local, "large="+large)
+	equal(t, "large ones among little ones", ask("a", "large", "x", "large", "c"), "1,"+large+",none,"+large+",3")
 }
 
-// getManyNeverGoesBack has a writer count up in each of 4 keys while readers read
-// all of them: what one has seen, nobody may miss later.
+// getManyNeverGoesBack increments 4 keys while readers read them. No read may return less than
+// an earlier read.
 func getManyNeverGoesBack(t *testing.T, s *store) {
 	c := counting{space: s.create(t), keys: [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")}}
 	no(t, c.write(s.engine, 0), "commit")

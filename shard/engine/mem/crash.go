@@ -26,8 +26,8 @@ type Fault struct {
 // strikes says whether the operation reaches the disk.
 func (f Fault) strikes() bool { return f.Err == nil || f.Applied }
 
-// Inject has hook asked before every operation of this life that would
-// succeed. The hook runs inside the engine and must not call it.
+// Inject calls hook before every operation of this Engine that would succeed. The hook runs
+// inside the engine and must not call it.
 func (e *Engine) Inject(hook func(Operation) Fault) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -54,8 +54,8 @@ func (e *Engine) Unsynced() int {
 	return len(e.disk.unsynced)
 }
 
-// ProcessCrash ends this life as kill -9 does and returns the next: every
-// committed batch is there, what was not synced still is not.
+// ProcessCrash simulates kill -9 and returns the restarted engine. Every committed batch
+// survives; unsynced ones stay unsynced.
 func (e *Engine) ProcessCrash() *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -63,9 +63,9 @@ func (e *Engine) ProcessCrash() *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// MachineCrash ends this life as a power cut does and returns the next: of the
-// unsynced batches the oldest keep are there, 0 <= keep <= Unsynced(), and are
-// durable now. Spaces stay created and dropped.
+// MachineCrash simulates a power failure and returns the restarted engine. The oldest keep
+// unsynced batches survive and become durable, 0 <= keep <= Unsynced(). Spaces stay created
+// and dropped.
 func (e *Engine) MachineCrash(keep int) *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -74,7 +74,7 @@ func (e *Engine) MachineCrash(keep int) *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// Reopen returns the next life after a Close. Call it once.
+// Reopen returns a new Engine over the same disk after Close. Call it once.
 func (e *Engine) Reopen() *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()

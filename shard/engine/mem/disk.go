@@ -11,16 +11,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// disk is what outlives a crash. It is guarded by the mutex of the life that
-// has it.
+// disk is the state that survives a crash. The current Engine's mutex guards it.
 type disk struct {
 	options Options
 	next    engine.Space // never falls, so no serial is given twice
 	spaces  map[engine.Space]*space
 
-	// unsynced holds, oldest first, how to undo each batch that a machine crash
-	// may lose. A redo log over a second set of trees was the other way: it pays
-	// for every write twice, this one only at the crash.
+	// unsynced is the undo log, oldest first, of the batches that a machine crash may lose. A redo
+	// log would apply every write twice.
 	unsynced []undo
 }
 
@@ -52,10 +50,10 @@ func newDisk(o Options) *disk {
 
 func (d *disk) full() bool { return len(d.spaces)-1 >= d.options.MaxSpaces }
 
-func (d *disk) create() engine.Space { return d.take(&space{}) }
+func (d *disk) create() engine.Space { return d.register(&space{}) }
 
-// take gives a space its serial.
-func (d *disk) take(sp *space) engine.Space {
+// register gives a space its serial.
+func (d *disk) register(sp *space) engine.Space {
 	sp.serial = d.next
 	d.next++
 	invariant.True(d.next != engine.Local, "mem: out of serial numbers")
@@ -134,7 +132,7 @@ func (d *disk) rollback(keep int) {
 	d.sync()
 }
 
-// run undoes the writes, last first. In a dropped space it does so for nobody.
+// run undoes the writes, last first. That is harmless in a dropped space.
 func (u undo) run() {
 	for _, f := range slices.Backward(u) {
 		if f.existed {

@@ -1,16 +1,13 @@
 // Package mem is the reference engine: the contract of shard/engine in memory,
 // with crashes that can be staged.
 //
-// An Engine is one life of a store, between a start and a crash or a close.
-// What it wrote belongs to the disk behind it, which the next life takes over.
-// ProcessCrash keeps every committed batch, because the page cache outlives a
-// process; MachineCrash loses the newest batches that were not synced, as many
-// as the caller says. Either kills the old life: its views and iterators answer
-// engine.ErrClosed, whatever goroutine still holds them.
+// An Engine lasts from a start to a crash or Close; the next Engine inherits its disk.
+// ProcessCrash keeps every committed batch, as the page cache would. MachineCrash loses a
+// chosen number of the newest unsynced batches. After either, the old views and iterators
+// return engine.ErrClosed.
 //
-// The engine is stricter than it must be where that finds bugs: what a call
-// lends is overwritten when the loan ends, and a view that is used after its
-// last release panics.
+// To expose bugs, the engine overwrites returned buffers once they become invalid, and panics
+// if a view is used after its last release.
 //
 // Nothing here depends on the order of a map, a clock or chance, so a seed
 // replays. The package imports nothing of ours but the contract and the

@@ -32,14 +32,14 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Engine is one life of a store.
+// Engine is an open store, until it crashes or is closed.
 type Engine struct {
 	mu     sync.RWMutex
 	disk   *disk
 	hook   func(Operation) Fault
 	broken error // the fault that ended writing, if there was one
 
-	dead atomic.Bool  // set under mu, once; the disk is the next life's then
+	dead atomic.Bool  // set under mu, once; the disk then belongs to the next Engine
 	held atomic.Int64 // views, iterators and batches not yet released
 }
 
@@ -152,7 +152,7 @@ func (e *Engine) Sync() error {
 	return fault.Err
 }
 
-// Close ends this life in good order. Reopen begins the next.
+// Close shuts the engine down cleanly; see Reopen.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -177,7 +177,7 @@ func (e *Engine) writable() error {
 	return nil
 }
 
-// release gives back one hold. A hold of a dead life is nobody's concern.
+// release drops one reference. It may be called after a crash.
 func (e *Engine) release() {
 	invariant.True(e.held.Add(-1) >= 0, "engine: more releases than holders")
 }

@@ -15,7 +15,7 @@ type importer struct {
 	done   bool
 }
 
-// Import begins a space that is made whole.
+// Import starts building a space atomically.
 func (e *Engine) Import() (engine.Importer, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -49,7 +49,7 @@ func (i *importer) Finish() (engine.Space, error) {
 	if !fault.strikes() {
 		return 0, fault.Err
 	}
-	return e.disk.take(i.space), fault.Err
+	return e.disk.register(i.space), fault.Err
 }
 
 func (i *importer) Abort() { i.done = true }

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// iterator walks a copy of a space's tree that nobody writes to.
+// iterator walks an immutable copy of a space's tree.
 type iterator struct {
 	view  *view
 	walk  btree.MapIter[string, string]
@@ -98,8 +98,7 @@ func (it *iterator) before(k string) bool {
 	return it.walk.Last()
 }
 
-// land ends a move: what was lent is void, and the iterator is valid if the
-// move arrived within the bounds.
+// land ends a move. It invalidates the previous key and value, and checks the bounds.
 func (it *iterator) land(arrived bool) bool {
 	invariant.True(!it.closed, "engine: iterator used after Close")
 	scribble(it.key)

@@ -115,7 +115,7 @@ func TestSpacesOutliveAMachineCrash(t *testing.T) {
 	}
 }
 
-func TestTheOldLifeIsOver(t *testing.T) {
+func TestACrashedEngineIsClosed(t *testing.T) {
 	old := mem.New(mem.Options{})
 	put(t, old, engine.Local, "k")
 	v, err := old.View(engine.Local)
@@ -193,7 +193,7 @@ func TestOldestUnsyncedBatchesAreWrittenBack(t *testing.T) {
 	}
 }
 
-func TestLoansEnd(t *testing.T) {
+func TestExpiredBuffersAreOverwritten(t *testing.T) {
 	e := mem.New(mem.Options{})
 	put(t, e, engine.Local, "a")
 	put(t, e, engine.Local, "b")

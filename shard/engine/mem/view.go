@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// view pins one space of one life.
+// view pins one space of one Engine.
 type view struct {
 	engine  *Engine
 	space   *space
@@ -106,7 +106,7 @@ func (v *view) usable() error {
 	return nil
 }
 
-// scribble overwrites what was lent, so that who kept it sees so at once.
+// scribble overwrites an expired buffer to expose callers that retain it.
 func scribble(lent []byte) {
 	for i := range lent {
 		lent[i] = 0xdb

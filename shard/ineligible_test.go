@@ -21,34 +21,34 @@ func (x *alone) asks(ticks int) (n int) {
 	return n
 }
 
-// A replica whose store's clock is astray lets others lead: it asks for no votes
-// and does not take over. If nobody leads for long, it does.
-func TestAReplicaInReserveLetsOthersLead(t *testing.T) {
+// A replica with a skewed clock neither campaigns nor accepts a transfer, unless the group
+// stays leaderless.
+func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 	x := newAlone(t)
-	x.Reserve(true)
+	x.SetIneligible(true)
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
 	x.hear(raftpb.Message{Type: raftpb.MsgTimeoutNow, From: uint64(x.b), Term: 6})
 	if x.asks(1) > 0 {
 		t.Fatal("it took over")
 	}
-	if n := x.asks(patience * 10); n > 0 {
+	if n := x.asks(leaderlessTimeouts * 10); n > 0 {
 		t.Fatalf("it asked %d times for votes", n)
 	}
 	if x.asks(3*10) == 0 {
-		t.Fatal("nobody leads, and it does not stand for election")
+		t.Fatal("there is no leader, and it does not stand for election")
 	}
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
-	if n := x.asks(patience * 10); n > 0 {
-		t.Fatal("its patience did not begin anew")
+	if n := x.asks(leaderlessTimeouts * 10); n > 0 {
+		t.Fatal("its leaderless timer was not reset")
 	}
-	x.Reserve(false)
+	x.SetIneligible(false)
 	if x.asks(3*10) == 0 {
 		t.Fatal("its clock is right again, and it does not stand for election")
 	}
 }
 
-// Only who may lead is asked to.
-func TestALeaderYieldsToWhoMayLead(t *testing.T) {
+// Only eligible replicas are transfer targets.
+func TestALeaderYieldsToAnEligibleReplica(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
@@ -70,8 +70,7 @@ func TestALeaderYieldsToWhoMayLead(t *testing.T) {
 	}
 }
 
-// A leader's time stands still where the clocks of others allow no more, and
-// never goes back.
+// A leader's time is capped by the clocks of other stores and never goes back.
 func TestALeadersTimeIsBoundByOtherClocks(t *testing.T) {
 	wall, elapsed, latest := uint64(5000), uint64(0), uint64(1000)
 	c := leaderClock{

@@ -38,7 +38,7 @@ func (l loner) work() {
 			l.VoteRecorded(v.HardState, &out)
 		}
 		for _, reply := range out.Replies {
-			l.Kept(reply, &out)
+			l.Persisted(reply, &out)
 		}
 		for i := range out.Applies {
 			last := out.Applies[i].Entries[len(out.Applies[i].Entries)-1]
@@ -60,7 +60,7 @@ func TestALeaderThatHoldsAFenceBackStaysAwake(t *testing.T) {
 			l.work()
 			break
 		}
-		if _, _, asleep := l.FallAsleep(0, everybody); !asleep {
+		if _, _, asleep := l.TryQuiesce(0, everybody); !asleep {
 			l.Tick()
 			l.work()
 		}
@@ -72,7 +72,7 @@ func TestALeaderThatHoldsAFenceBackStaysAwake(t *testing.T) {
 		l.Tick()
 		l.work()
 	}
-	if _, _, asleep := l.FallAsleep(0, everybody); !asleep {
+	if _, _, asleep := l.TryQuiesce(0, everybody); !asleep {
 		t.Error("it never sleeps")
 	}
 }

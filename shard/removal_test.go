@@ -12,7 +12,7 @@ import (
 // A replica stood for the term that another won, got that leader's entries, and
 // leaves. The leader, which has not applied that yet, says that what it has
 // forgotten is committed.
-func TestWhoHasLeftIsNotToldOfMoreThanItHas(t *testing.T) {
+func TestARemovedReplicaClampsTheCommitIndex(t *testing.T) {
 	me, leader := ident.PeerID(name(1, 1)), name(2, 1)
 	before := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), leader}}}
 	after := Configuration{Index: 2, ConfState: raftpb.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
@@ -33,9 +33,9 @@ func TestWhoHasLeftIsNotToldOfMoreThanItHas(t *testing.T) {
 	}
 }
 
-// The same, but what it forgets was still being synced when it left. Its leader sends
-// that again, and then the sync ends: it was one of what is not there any more.
-func TestWhoHasLeftTakesNothingForKeptThatItForgot(t *testing.T) {
+// The truncated entries were still being synced. The leader resends them, and the old sync
+// must not count for the new copies.
+func TestARemovedReplicaIgnoresTheSyncOfTruncatedEntries(t *testing.T) {
 	me, leader := ident.PeerID(name(1, 1)), name(2, 1)
 	before := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), leader}}}
 	after := Configuration{Index: 2, ConfState: raftpb.ConfState{Voters: []uint64{leader}}, Departed: []ident.PeerID{me}}
@@ -56,7 +56,7 @@ func TestWhoHasLeftTakesNothingForKeptThatItForgot(t *testing.T) {
 	r.Applied(&Apply{changes: []reconfigured{{nil, after}}}, raftlog.Position{Index: 2, Term: 2})
 	r.Step(1, late)
 	for _, reply := range syncing.Replies {
-		r.Kept(reply, &out)
+		r.Persisted(reply, &out)
 	}
 	r.Ready(&out)
 	if last, _ := log.LastIndex(); last != 3 {

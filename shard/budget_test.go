@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// great fills so many keys with the greatest values, and commits them or not.
-func (h *harness) great(keys int, commit bool) {
+// large fills keys with values of the maximum size, and optionally commits them.
+func (h *harness) large(keys int, commit bool) {
 	value := []byte(strings.Repeat("v", command.MaxValue))
 	for i := range keys {
 		h.do(command.Command{Kind: command.Put, Key: fmt.Append(nil, i), Value: value})
@@ -38,17 +38,17 @@ func expireAll(keys int) (all []command.Command) {
 	return all
 }
 
-// A few bytes have every replica write a great value again. What is too much for one
-// entry comes again, and all is done once, whatever else a replica's batch holds.
-func TestAnEntryMakesSoMuchAndNoMore(t *testing.T) {
+// A small command can rewrite a large value. Commands over the entry's budget are retried and
+// take effect once, regardless of batching.
+func TestAnEntryStaysWithinItsOutputBudget(t *testing.T) {
 	const keys, fit = 40, command.MaxMade / command.MaxValue
 	for _, alone := range []bool{true, false} {
 		h := newHarness(t)
 		h.now = 100
-		h.great(keys, alone)
+		h.large(keys, alone)
 		before := h.machine.State().Sequence
 		for i, p := range h.do(expireAll(keys)...) {
-			if refusal := p.Outcome.Refusal; (refusal == Crowded) != (i >= fit) || p.Outcome.Applied != (i < fit) {
+			if refusal := p.Outcome.Refusal; (refusal == EntryBudgetExceeded) != (i >= fit) || p.Outcome.Applied != (i < fit) {
 				t.Fatalf("of %d, %d came to %+v", keys, i, p.Outcome)
 			}
 		}
@@ -64,11 +64,11 @@ func TestAnEntryMakesSoMuchAndNoMore(t *testing.T) {
 }
 
 // A batch that would make too much does nothing, be it atomic or not.
-func TestABatchMakesSoMuchOrNothing(t *testing.T) {
+func TestABatchOverTheOutputBudgetHasNoEffect(t *testing.T) {
 	const keys, fit = 40, command.MaxMade / command.MaxValue
 	h := newHarness(t)
 	h.now = 100
-	h.great(keys, true)
+	h.large(keys, true)
 	for _, atomic := range []bool{true, false} {
 		for _, n := range []int{keys, fit} {
 			before := h.machine.State().Sequence
@@ -79,8 +79,8 @@ func TestABatchMakesSoMuchOrNothing(t *testing.T) {
 			out := h.do(command.Command{Kind: command.Batch, Writes: writes, Atomic: atomic})[0].Outcome
 			h.commit()
 			wrote := h.machine.State().Sequence - before
-			if fits := n <= fit; out.Applied != fits || (out.Writes[n-1].Refusal == TooMuch) == fits || (wrote == uint64(n)) != fits || !fits && wrote != 0 {
-				t.Errorf("%d great values (atomic: %v): applied %v, last %+v, %d written", n, atomic, out.Applied, out.Writes[n-1], wrote)
+			if fits := n <= fit; out.Applied != fits || (out.Writes[n-1].Refusal == BatchTooLarge) == fits || (wrote == uint64(n)) != fits || !fits && wrote != 0 {
+				t.Errorf("%d large values (atomic: %v): applied %v, last %+v, %d written", n, atomic, out.Applied, out.Writes[n-1], wrote)
 			}
 		}
 	}

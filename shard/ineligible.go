@@ -1,0 +1,42 @@
+package shard
+
+import "github.com/miruvor/miruvor/internal/ident"
+
+// ineligibility keeps a replica from leading while its store's clock is skewed (R34): it
+// neither campaigns nor accepts a transfer. If the group stays leaderless it campaigns anyway.
+// A poor clock is better than no leader, and the clocks of other stores bound the time that it
+// sets.
+type ineligibility struct {
+	on         bool
+	leaderless int // ticks
+}
+
+// leaderlessTimeouts is how many election timeouts an ineligible replica waits. It must exceed
+// 2, the longest randomized timeout, so that the others campaign first.
+const leaderlessTimeouts = 3
+
+func (s *ineligibility) tick(led bool) {
+	if s.leaderless++; led || !s.on {
+		s.leaderless = 0
+	}
+}
+
+// SetIneligible sets whether the replica should avoid leading.
+func (r *Replica) SetIneligible(on bool) { r.ineligible.on = on }
+
+// mustNotCampaign reports whether the replica's pre-votes are suppressed.
+func (r *Replica) mustNotCampaign() bool {
+	return r.ineligible.on && r.ineligible.leaderless < leaderlessTimeouts*r.config.ElectionTicks
+}
+
+// Yield transfers leadership to an active voter on a store that may lead, if there is one.
+// Like Transfer it tries for one election timeout.
+func (r *Replica) Yield(mayLead func(ident.StoreID) bool) {
+	if r.leaderTerm == 0 || r.departure.transferring() {
+		return
+	}
+	transferee := r.chooseTransferee(func(p ident.PeerID) bool { return mayLead(p.Store()) })
+	if transferee != 0 {
+		_ = r.Transfer(transferee, r.conf.Index) // no effect during a membership change
+	}
+}

@@ -1,0 +1,99 @@
+package shard
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// An idle group quiesces: its replicas get no ticks, so the leader sends no heartbeats and
+// followers do not time out (R32). Their stores monitor each other instead, see kvnode/store.
+// Missed ticks are not replayed, so votes and leases that rely on the election timeout stay
+// safe, and a failover takes up to one election timeout longer.
+
+// QuiescedState is the state in which a group may quiesce: all logs end at Index and are fully
+// applied.
+type QuiescedState struct {
+	Term, Index uint64
+	// Dead are the stores of members that were unresponsive at that time.
+	Dead []ident.StoreID
+}
+
+// Wake resets the idle timer, which delays quiescing.
+func (r *Replica) Wake() { r.idle = 0 }
+
+// wakeOn resets the idle timer for all messages but responses to a leader: a candidate must
+// hear from the leader, while a late response changes nothing.
+func (r *Replica) wakeOn(t raftpb.MessageType) {
+	if t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp {
+		r.Wake()
+	}
+}
+
+// TryQuiesce reports whether this leader's group may quiesce, and which peers to notify.
+// Nothing may be pending or waiting for ticks, and every member on a live store must have the
+// whole log.
+func (r *Replica) TryQuiesce(afterTicks int, alive func(ident.StoreID) bool) (state QuiescedState, notify []ident.PeerID, ok bool) {
+	if r.leaderTerm == 0 || r.idle < afterTicks || r.departure.transferring() || r.conf.Joint() || r.changeHold > 0 || r.fenceHold > 0 || r.leased() {
+		return QuiescedState{}, nil, false
+	}
+	basic := r.node.BasicStatus()
+	if basic.LeadTransferee != raft.None || !r.isIdle(&basic) {
+		return QuiescedState{}, nil, false
+	}
+	state = QuiescedState{Term: basic.Term, Index: basic.Commit}
+	behind := false
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		switch peer := ident.PeerID(id); {
+		case peer == r.id:
+		case !alive(peer.Store()):
+			state.Dead = append(state.Dead, peer.Store())
+		case p.Match != state.Index || p.State != tracker.StateReplicate:
+			behind = true
+		default:
+			notify = append(notify, peer)
+		}
+	})
+	if ok = !behind && 2*len(state.Dead) < len(r.conf.Voters); ok {
+		r.releaseBuffers()
+	}
+	return state, notify, ok
+}
+
+// MayQuiesce reports whether this follower is in the state that its quiescing leader expects.
+func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *QuiescedState) bool {
+	basic := r.node.BasicStatus()
+	if generation != r.generation || to != r.id || !r.Joined() ||
+		basic.Term != state.Term || basic.Lead != uint64(from) || basic.Commit != state.Index || !r.isIdle(&basic) {
+		return false
+	}
+	r.releaseBuffers()
+	return true
+}
+
+// releaseBuffers frees an idle replica's empty queues, which add up over ten thousand
+// replicas.
+func (r *Replica) releaseBuffers() {
+	r.replies, r.commitUpdates.held = nil, nil
+	r.writes.queued, r.writes.pending, r.reads.queued, r.reads.waiting = nil, nil, nil, nil
+}
+
+// isIdle reports whether nothing is pending and the whole log is applied.
+func (r *Replica) isIdle(basic *raft.BasicStatus) bool {
+	last, err := r.log.LastIndex()
+	return err == nil && last == basic.Commit && r.applied == last &&
+		!r.HasWork() && len(r.commitUpdates.held) == 0 && !r.votes.waiting() && !r.writes.open() && !r.reads.open() &&
+		len(r.sending) == 0 && r.receiving.staged == nil && !r.receiving.switching()
+}
+
+// open reports whether any read waits.
+func (q *reads) open() bool {
+	return len(q.queued) > 0 || len(q.waiting) > 0 || q.inFlight.number != 0
+}
+
+// leased reports whether a lease may still hold.
+func (r *Replica) leased() bool {
+	return r.lease.current != nil && r.lease.current.Holds(r.lease.now())
+}

@@ -1,0 +1,71 @@
+package shard
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// A replica that has applied its own removal applies and answers nothing after it (R23), but
+// it keeps voting and acknowledging. In etcd-raft a configuration takes effect when applied,
+// so replicas that have not learned of the commit still need a majority of the old voters to
+// elect a leader and to commit. The replica is discarded once all voters have applied the
+// change.
+//
+// A removed leader may have the longest log and would refuse every vote, so it truncates what
+// it appended after the change. That is safe: a voter leaves through a joint configuration,
+// and entries after its end need a majority of the new voters, which exclude this replica. Any
+// candidate with that end in its log has applied the beginning, so it needs the same majority.
+//
+// A replica that campaigned and lost in that term truncates entries that it has acknowledged.
+// That is equally safe, but the leader's match index is too high until the leader applies the
+// change.
+
+// handleRemoval stops serving clients after the replica has applied its removal.
+func (r *Replica) handleRemoval(run *Apply) {
+	run.AbandonRest()
+	// Raft is not notified, so it does not consider the run applied.
+	if r.removed || r.retired {
+		return
+	}
+	r.removed, r.leader, r.sending, r.departure = true, 0, nil, departure{}
+	r.Close(r.notLeader())
+	if !r.log.CutOwn(r.applied) {
+		return
+	}
+	r.logTruncated, r.replies = true, nil
+	r.votes.behind = slices.DeleteFunc(r.votes.behind, func(m raftpb.Message) bool { return m.To == uint64(r.id) })
+	invariant.NoError(r.startRaft(), "restart raft after removal")
+}
+
+// AbandonRest fails the proposals after the replica's removal. Applied calls it; a caller that
+// drops an applied run must do so itself.
+func (a *Apply) AbandonRest() {
+	for _, b := range a.beyond {
+		for _, p := range b.Proposals {
+			p.fail(a.Replica.lost())
+		}
+	}
+	a.beyond = nil
+}
+
+// clampCommit caps a heartbeat's commit index at the end of a removed replica's truncated log.
+// Raft panics on a higher one.
+func (r *Replica) clampCommit(m *raftpb.Message) {
+	if !r.removed || m.Type != raftpb.MsgHeartbeat {
+		return
+	}
+	last, err := r.log.LastIndex()
+	invariant.NoError(err, "read the end of the log")
+	m.Commit = min(m.Commit, last)
+}
+
+// Retire silences a replica that its store no longer needs, or whose ID is dead.
+func (r *Replica) Retire(why *kvpb.ErrorDetail) {
+	r.retired, r.leader, r.replies, r.sending = true, 0, nil, nil
+	r.votes.behind, r.departure = nil, departure{}
+	r.Close(why)
+}

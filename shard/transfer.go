@@ -1,0 +1,129 @@
+package shard
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// departure is the state of a leadership transfer. A replica whose store is stopping transfers
+// so that its group need not wait for an election timeout. It first lets pending writes
+// finish, because stepping down would make their outcome unknown. A requested transfer works
+// the same way, with a target and a time limit.
+type departure struct {
+	begun      bool
+	target     ident.PeerID // 0: any voter
+	ticks      int          // left for a transfer
+	transferee ident.PeerID // the voter last asked to lead
+}
+
+// transferring reports whether the replica should transfer its leadership.
+func (d *departure) transferring() bool { return d.begun || d.ticks > 0 }
+
+func (d *departure) tick() {
+	if d.ticks > 0 {
+		d.ticks--
+	}
+	if d.ticks == 0 {
+		d.target = 0
+	}
+}
+
+// Transfer tries for one election timeout to make a voter the leader. It does nothing if the
+// configuration is joint (P-8) or its index is not confIndex. The error is for diagnosis only.
+func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
+	switch {
+	case r.leaderTerm == 0 || to == r.id:
+		return nil
+	case r.conf.Joint() || r.changing():
+		return errors.New("a membership change is in progress")
+	case r.conf.Index != confIndex || !r.conf.Votes(to):
+		return fmt.Errorf("it was planned on configuration %d, and %d is applied", confIndex, r.conf.Index)
+	case !r.caughtUp(to):
+		return fmt.Errorf("replica %v is unresponsive or lags too far behind", to)
+	}
+	r.departure.target, r.departure.ticks = to, r.changeHoldTicks
+	r.maybeTransfer()
+	return nil
+}
+
+// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
+// up, so this stays below maxInflight. Safety does not depend on the value.
+const maxLag = 128
+
+// caughtUp reports whether a follower is active and within maxLag. A heartbeat from its store
+// is not enough: messages to it may still be lost.
+func (r *Replica) caughtUp(follower ident.PeerID) bool {
+	last, err := r.log.LastIndex()
+	near := false
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		near = near || id == uint64(follower) && p.RecentActive && p.Match+maxLag >= last
+	})
+	return err == nil && near
+}
+
+// Depart makes the replica transfer its leadership, now and after any later election. It
+// refuses new writes and answers pending ones first.
+func (r *Replica) Depart() {
+	r.departure.begun = true
+	r.maybeTransfer()
+}
+
+// Departing reports whether a departing replica still leads and has a transferee.
+func (r *Replica) Departing() bool {
+	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee(anyPeer) != 0
+}
+
+// maybeTransfer asks a transferee to lead, and another one if raft aborts the transfer after
+// an election timeout. It waits out a joint configuration, which raft would not leave during a
+// transfer (P-8).
+func (r *Replica) maybeTransfer() {
+	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
+		return
+	}
+	if now := r.node.BasicStatus(); now.RaftState != raft.StateLeader || now.LeadTransferee != raft.None {
+		return
+	}
+	if r.departure.transferee = r.chooseTransferee(anyPeer); r.departure.transferee != 0 {
+		r.node.TransferLeader(uint64(r.departure.transferee))
+	}
+}
+
+// transferee is the voter that was asked to lead, or will be once pending writes finish; 0
+// without a transfer.
+func (r *Replica) transferee() ident.PeerID {
+	if r.departure.transferee == 0 && r.leaderTerm != 0 && r.departure.transferring() {
+		return r.chooseTransferee(anyPeer)
+	}
+	return r.departure.transferee
+}
+
+func anyPeer(ident.PeerID) bool { return true }
+
+// chooseTransferee picks the target, or else the voter with the longest log. It avoids the
+// previous transferee if it can.
+func (r *Replica) chooseTransferee(may func(ident.PeerID) bool) ident.PeerID {
+	best, most := ident.PeerID(0), uint64(0)
+	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
+		peer := ident.PeerID(id)
+		if peer == r.id || kind != raft.ProgressTypePeer || !p.RecentActive || !r.conf.Votes(peer) || !may(peer) ||
+			r.departure.target != 0 && peer != r.departure.target {
+			return
+		}
+		match := p.Match + 1
+		if peer == r.departure.transferee {
+			match = 1
+		}
+		if match > most {
+			best, most = peer, match
+		}
+	})
+	return best
+}
+
+// open reports whether any write is queued or uncommitted.
+func (w *writes) open() bool { return len(w.queued) > 0 || len(w.pending) > 0 }
