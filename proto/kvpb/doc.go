@@ -1,5 +1,4 @@
-// Package kvpb is what clients say to routers, and routers to stores: the
-// messages of kv.proto with their generated code, and the one table of the
-// reasons for which a call can fail (reasons.go), from which docs/errors.md is
-// made. It imports nothing of ours but proto/metapb.
+// Package kvpb is the protocol of clients, routers and stores. To change a message, edit
+// kv.proto and run make proto. To change an error, edit reasons.go and run go generate, which
+// writes docs/errors.md. Of this module it imports only proto/metapb.
 package kvpb

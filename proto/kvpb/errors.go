@@ -23,9 +23,8 @@ func Errorf(r Reason, format string, args ...any) error {
 	return Error(Detail(r, format, args...))
 }
 
-// DetailOf finds the detail in an error or in the gRPC status it carries. It
-// is nil if there is none: then nobody but the caller can tell what the call
-// may have done.
+// DetailOf finds the detail in an error or in its gRPC status. If it returns nil, the caller
+// must decide whether the call may have taken effect.
 func DetailOf(err error) *ErrorDetail {
 	if own := (*failure)(nil); errors.As(err, &own) {
 		return own.detail
@@ -42,7 +41,7 @@ func DetailOf(err error) *ErrorDetail {
 	return nil
 }
 
-// failure keeps the detail as it is until the error really leaves the process.
+// failure holds the detail unencoded until gRPC sends the error.
 type failure struct{ detail *ErrorDetail }
 
 // Error writes the kind, the reason and the message, such as

@@ -5,8 +5,7 @@ import (
 	"math"
 )
 
-// PrefixEnd is the first key behind all keys with the prefix, nil if there is
-// none: a scan of a prefix is one from the prefix to its end.
+// PrefixEnd is the exclusive upper bound of the keys with the prefix, nil if there is none.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] < math.MaxUint8 {

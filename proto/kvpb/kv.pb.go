@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kvpb/kv.proto
 
-// What clients say to routers, and routers to stores.
+// The protocol between clients and routers, and between routers and stores.
 
 package kvpb
 
@@ -34,7 +34,7 @@ const (
 	ExpireWhen_EXPIRE_WHEN_HAS_ONE     ExpireWhen = 2
 	ExpireWhen_EXPIRE_WHEN_LATER       ExpireWhen = 3
 	ExpireWhen_EXPIRE_WHEN_SOONER      ExpireWhen = 4
-	// It has one, and the one asked for is sooner.
+	// The record has an expiry, and the new one is sooner.
 	ExpireWhen_EXPIRE_WHEN_CUT_SHORT ExpireWhen = 5
 )
 
@@ -90,7 +90,7 @@ type Kind int32
 
 const (
 	Kind_KIND_UNSPECIFIED Kind = 0
-	// Surely had no effect.
+	// Had no effect.
 	Kind_KIND_REFUSED Kind = 1
 	// May or may not have had its effect.
 	Kind_KIND_UNKNOWN Kind = 2
@@ -173,9 +173,9 @@ const (
 	Reason_REASON_TOO_STALE Reason = 18
 	// Leadership moved while the write was in the log.
 	Reason_REASON_LEADERSHIP_LOST Reason = 32
-	// The deadline passed while the write was under way.
+	// The deadline passed while the write was in flight.
 	Reason_REASON_DEADLINE_PASSED Reason = 33
-	// The connection broke while the write was under way.
+	// The connection broke while the write was in flight.
 	Reason_REASON_CONNECTION_LOST Reason = 34
 	// The shard no longer knows whether it applied the write in an earlier
 	// attempt, so it did not apply it in this one.
@@ -485,7 +485,7 @@ type Expiry_AtMs struct {
 }
 
 type Expiry_Keep struct {
-	// As long as the record that is replaced; for ever if there is none.
+	// Keep the expiry of the replaced record; never expire if there is none.
 	Keep bool `protobuf:"varint,3,opt,name=keep,proto3,oneof"`
 }
 
@@ -501,9 +501,8 @@ func (*Expiry_Keep) isExpiry_Is() {}
 
 func (*Expiry_Never) isExpiry_Is() {}
 
-// Stale asks for a read that any replica may answer: from a committed state
-// that held at most max_age_ms ago, as far as the clocks of the stores agree.
-// It may show what a shard that is formed anew after a disaster has lost.
+// Stale lets any replica answer a read, from a committed state at most max_age_ms old, give or
+// take the stores' clock skew. It may return writes that a later disaster recovery loses.
 type Stale struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MaxAgeMs      uint32                 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
@@ -553,7 +552,7 @@ type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// generation:16 | sequence:48; grows with every mutation of the shard.
+	// Grows with every mutation of the shard.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// Since 1970; 0 means never.
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
@@ -634,7 +633,7 @@ type GetRequest struct {
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Absent: linearizable.
 	Stale *Stale `protobuf:"bytes,2,opt,name=stale,proto3" json:"stale,omitempty"`
-	// Leave the value out; its length is told all the same.
+	// Omit the value and return only its length.
 	OmitValue     bool `protobuf:"varint,3,opt,name=omit_value,json=omitValue,proto3" json:"omit_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -698,7 +697,7 @@ type GetResponse struct {
 	Version uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// Since 1970; 0 means never.
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
-	// What is left until then by the store's time, at least 1; 0 means for ever.
+	// The remaining time by the store's clock, at least 1; 0 means no expiry.
 	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Of the value, in bytes.
 	Length        uint64 `protobuf:"varint,6,opt,name=length,proto3" json:"length,omitempty"`
@@ -1187,9 +1186,9 @@ func (x *IncrementResponse) GetExpiryMs() uint64 {
 	return 0
 }
 
-// IncrementFloat adds to a decimal number; an absent key counts as 0. It
-// computes with a mantissa of 64 bits, as Redis does on most machines, and
-// writes at most 17 digits behind the point. The expiry stays.
+// IncrementFloat adds to a decimal number; an absent key counts as 0. It uses a 64-bit
+// mantissa, as Redis does on most machines, and writes at most 17 decimal places. The expiry
+// stays.
 type IncrementFloatRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1327,8 +1326,7 @@ func (x *IncrementFloatResponse) GetExpiryMs() uint64 {
 	return 0
 }
 
-// Append adds bytes behind a value; an absent key counts as an empty value. The
-// expiry stays.
+// Append appends bytes to a value; an absent key counts as empty. The expiry stays.
 type AppendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1691,11 +1689,11 @@ func (x *ExpireRequest) GetReturnPrevious() bool {
 
 type ExpireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if there is no record, or if what was asked for did not hold.
+	// False if there is no record, or if when or the condition did not hold.
 	Applied bool   `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
 	Existed bool   `protobuf:"varint,2,opt,name=existed,proto3" json:"existed,omitempty"`
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// What the record has after the call; 0 if never or if there is none.
+	// The expiry after the call; 0 if there is no expiry or no record.
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
 	// If asked for, or if the condition did not hold.
 	Previous      *Record `protobuf:"bytes,5,opt,name=previous,proto3" json:"previous,omitempty"`
@@ -2526,8 +2524,8 @@ func (*WriteAnswer_Generic) isWriteAnswer_Is() {}
 
 type BatchWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,024, of 8 MiB together. They are applied in this order as far as
-	// they lie in one shard; each sees what those before it did.
+	// At most 1,024 writes and 8 MiB. Writes to one shard are applied in this order, and each sees
+	// the earlier ones.
 	Writes []*Write `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
 	// All or nothing, conditions included: all keys must lie in one shard.
 	Atomic        bool `protobuf:"varint,2,opt,name=atomic,proto3" json:"atomic,omitempty"`
@@ -2641,11 +2639,11 @@ type ScanRequest struct {
 	// Exclusive; empty means to the last key. Not together with prefix.
 	End    []byte `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Records at most; 0 means all.
+	// The maximum number of records; 0 means all.
 	Limit    uint64 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	Reverse  bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	KeysOnly bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	// Goes on where an earlier scan of the same range and direction ended.
+	// Resumes an earlier scan of the same range and direction.
 	PageToken     []byte `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Stale         *Stale `protobuf:"bytes,8,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2741,7 +2739,7 @@ func (x *ScanRequest) GetStale() *Stale {
 type ScanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// Goes on behind these records. Empty at the end of the range.
+	// Resumes after these records. Empty at the end of the range.
 	NextPageToken []byte `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2797,14 +2795,13 @@ type DeleteRangeRequest struct {
 	Start  []byte `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
 	End    []byte `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Goes on where an earlier call for the same range ended. Without it the call
-	// begins anew, which does no harm.
+	// Resumes an earlier call for the same range. Without it the call starts over, which is
+	// harmless.
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Of the deletion, drawn for it alone; the sequence, below 2^32, counts its
-	// calls. Once a later call has passed a key, what earlier ones left under way
-	// cannot remove it any more. Without it that may take 10 s. A call that is too
-	// old for a shard, after 5 minutes at the latest, ends with CLOCK_SKEW or
-	// SESSION_EXPIRED: another one goes on.
+	// A session for this deletion only; the sequence, below 2^32, counts its calls. Once a later
+	// call has passed a key, in-flight steps of earlier calls cannot remove it. Without a session
+	// they can for 10 s. A call that is too old for a shard, after 5 minutes at the latest, fails
+	// with CLOCK_SKEW or SESSION_EXPIRED: resume with another call.
 	Session       *Session `protobuf:"bytes,5,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2875,7 +2872,7 @@ func (x *DeleteRangeRequest) GetSession() *Session {
 	return nil
 }
 
-// DeleteRangeResponse tells of progress. The last one has no token.
+// DeleteRangeResponse reports progress. The last one has no token.
 type DeleteRangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Keys removed by this call so far.
@@ -3028,7 +3025,7 @@ type ScanPageResponse struct {
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Whether the shard may hold further records in the range.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	// Where it goes on if the page holds no record: behind this key.
+	// If the page holds no record, the scan resumes after this key.
 	Last          []byte `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3200,18 +3197,18 @@ func (x *DeletePageResponse) GetNext() []byte {
 	return nil
 }
 
-// Session makes a write that is sent again take effect once. Whoever sends a
-// write again keeps sequence and first_sent_ms as they were.
+// Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
+// unchanged.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Random, drawn once by each client.
 	Client uint64 `protobuf:"fixed64,1,opt,name=client,proto3" json:"client,omitempty"`
-	// From 1, another for each write.
+	// Starts at 1; unique for each write.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// Every sequence below has been answered, or will not be asked about again.
+	// Every lower sequence has been answered or will not be retried.
 	AnsweredBelow uint64 `protobuf:"varint,3,opt,name=answered_below,json=answeredBelow,proto3" json:"answered_below,omitempty"`
-	// When the write was sent first, since 1970. A store refuses one that is not
-	// near its own time with CLOCK_SKEW, and says what its time is.
+	// The time of the first attempt, since 1970. If it is far from the store's time, the store
+	// refuses with CLOCK_SKEW and reports its own.
 	FirstSentMs   uint64 `protobuf:"varint,4,opt,name=first_sent_ms,json=firstSentMs,proto3" json:"first_sent_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3351,11 +3348,10 @@ type Request struct {
 	//	*Request_DeletePage
 	//	*Request_Generic
 	Call isRequest_Call `protobuf_oneof:"call"`
-	// Of a write. A router gives its own to a write that comes without.
+	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
-	// Set by routers, ignored from clients: the longest value that the answer to a
-	// get may carry, in bytes. A longer one is left out, and only its length told.
-	// 0 means any.
+	// Set by routers, ignored from clients: the largest value that a get may return, in bytes. Of
+	// a larger one only the length is returned. 0 means no limit.
 	LongestValue  uint32 `protobuf:"varint,16,opt,name=longest_value,json=longestValue,proto3" json:"longest_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3619,11 +3615,10 @@ func (*Request_Generic) isRequest_Call() {}
 
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Zero answers no request: with SHUTTING_DOWN it is the farewell of a process
-	// that stops. The answers to what was sent before still come; what is sent
-	// after it is refused.
+	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
+	// Earlier requests are still answered; later ones are refused.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How long the store had the request, for people who ask where time goes.
+	// The time spent in the store, for latency diagnosis.
 	TookUs uint32 `protobuf:"varint,3,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
 	// Types that are valid to be assigned to Answer:
 	//
@@ -3983,9 +3978,8 @@ func (x *Responses) GetResponses() []*Response {
 	return nil
 }
 
-// LeaderHint is where the shard's leader was last seen. It is newer than what
-// the caller knows only if (generation, term) is greater. Term 0 stands for one
-// who is asked to lead next.
+// LeaderHint is the shard's last known leader. It supersedes the caller's view only if
+// (generation, term) is greater. Term 0 marks the target of a leadership transfer.
 type LeaderHint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -4059,7 +4053,7 @@ type ErrorDetail struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Kind   Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=miruvor.kv.v1.Kind" json:"kind,omitempty"`
 	Reason Reason                 `protobuf:"varint,2,opt,name=reason,proto3,enum=miruvor.kv.v1.Reason" json:"reason,omitempty"`
-	// For people: what happened, where, and what to do.
+	// Human-readable: what happened, where, and what to do.
 	Message      string      `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	Shard        uint64      `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`
 	Store        uint64      `protobuf:"varint,5,opt,name=store,proto3" json:"store,omitempty"`

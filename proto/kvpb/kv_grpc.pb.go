@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kvpb/kv.proto
 
-// What clients say to routers, and routers to stores.
+// The protocol between clients and routers, and between routers and stores.
 
 package kvpb
 
@@ -42,8 +42,7 @@ const (
 //
 // KV is the public interface. Routers serve it.
 //
-// A write that depends on what the key holds is one command, applied at one
-// point of the shard's history; nothing is read first and written later.
+// A conditional or read-modify-write call is one atomic command in the shard's log.
 type KVClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
@@ -62,10 +61,10 @@ type KVClient interface {
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
-	// Removes the keys of a range in bounded steps, and tells of each step.
+	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteRangeResponse], error)
-	// Many requests per message with ids, answers in any order. Calls served: all
-	// but those between a router and a store.
+	// Carries many requests per message, answered by ID in any order. It serves all calls except
+	// those internal to routers and stores.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
 }
 
@@ -234,8 +233,7 @@ type KV_StreamClient = grpc.BidiStreamingClient[Requests, Responses]
 //
 // KV is the public interface. Routers serve it.
 //
-// A write that depends on what the key holds is one command, applied at one
-// point of the shard's history; nothing is read first and written later.
+// A conditional or read-modify-write call is one atomic command in the shard's log.
 type KVServer interface {
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	Put(context.Context, *PutRequest) (*PutResponse, error)
@@ -254,10 +252,10 @@ type KVServer interface {
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
-	// Removes the keys of a range in bounded steps, and tells of each step.
+	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(*DeleteRangeRequest, grpc.ServerStreamingServer[DeleteRangeResponse]) error
-	// Many requests per message with ids, answers in any order. Calls served: all
-	// but those between a router and a store.
+	// Carries many requests per message, answered by ID in any order. It serves all calls except
+	// those internal to routers and stores.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
 	mustEmbedUnimplementedKVServer()
 }

@@ -10,7 +10,7 @@ import (
 
 //go:generate go test -run TestDocumentIsCurrent -update .
 
-// Retrier says who may send a failed request again without being asked to.
+// Retrier says which component may retry a failed request automatically.
 type Retrier string
 
 const (
@@ -19,17 +19,18 @@ const (
 	RouterRetries Retrier = "the router, within the deadline"
 	// ClientRetries: the request had no effect and may succeed later.
 	ClientRetries Retrier = "the client, after a pause"
-	// NobodyRetries: the same request would fail the same way.
-	NobodyRetries Retrier = "nobody: change the request"
-	// ReadsOnly: a read may be sent again; a write only by somebody who knows
-	// that applying it twice does no harm.
+	// NoRetry: the same request would fail the same way.
+	NoRetry Retrier = "nobody: change the request"
+	// NobodyRetries is another name for NoRetry.
+	NobodyRetries = NoRetry
+	// ReadsOnly: a read may be retried; a write only if applying it twice is harmless.
 	ReadsOnly Retrier = "reads: the router; writes: nobody blindly"
-	// InSession: a write that was sent with a session may be sent again with it:
-	// it takes effect once, and is answered as the first time.
+	// InSession: a write may be retried with its session. It takes effect once and returns its
+	// first outcome.
 	InSession Retrier = "the router, in a session"
 )
 
-// Row is all that is to be known of a reason, in every protocol.
+// Row describes a reason in every protocol.
 type Row struct {
 	Reason Reason
 	Kind   Kind
@@ -48,9 +49,8 @@ type Row struct {
 // Name is the reason as people see it, without the prefix of the enum.
 func (r Row) Name() string { return strings.TrimPrefix(r.Reason.String(), "REASON_") }
 
-// RowOf looks a reason up. A reason that this build does not know, sent by a
-// newer process, gives the row of REASON_UNSPECIFIED: an unknown outcome is
-// the only safe belief.
+// RowOf looks up a reason. One that this build does not know yields the row of
+// REASON_UNSPECIFIED, because only an unknown outcome is safe to assume.
 func RowOf(r Reason) Row {
 	i := slices.IndexFunc(table, func(row Row) bool { return row.Reason == r })
 	if i < 0 {
@@ -72,12 +72,12 @@ var table = []Row{
 	{
 		Reason_REASON_NOT_LEADER, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "CLUSTERDOWN", RouterRetries,
 		"The store does not lead the shard; the detail may name the leader.",
-		"None: an election takes about a second. If it lasts, see `miructl cluster status`.",
+		"None: an election takes about a second. If it persists, see `miructl cluster status`.",
 	},
 	{
 		Reason_REASON_EPOCH_STALE, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "TRYAGAIN", RouterRetries,
 		"The router's routes are stale.",
-		"None: the router waits for newer routes. If it lasts, check that the router reaches a placement driver.",
+		"None: the router waits for newer routes. If it persists, check that the router reaches a placement driver.",
 	},
 	{
 		Reason_REASON_BUSY, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusTooManyRequests, "TRYAGAIN", RouterRetries,
@@ -87,31 +87,31 @@ var table = []Row{
 	{
 		Reason_REASON_NO_SHARD, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "CLUSTERDOWN", RouterRetries,
 		"The store does not host the shard, or no shard owns the key's hash.",
-		"None: replicas move. If it lasts, see `miructl shard get --key`.",
+		"None: replicas move. If it persists, see `miructl shard get --key`.",
 	},
 	{
-		Reason_REASON_TOO_LARGE, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusRequestEntityTooLarge, "ERR", NobodyRetries,
+		Reason_REASON_TOO_LARGE, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusRequestEntityTooLarge, "ERR", NoRetry,
 		"The key, the value or the batch exceeds a limit; the message names it.",
-		"Keys 1 B to 4 KiB, values up to 4 MiB, batches up to 1,024 operations and 8 MiB, which make values of up to 128 MiB.",
+		"Keys 1 B to 4 KiB, values up to 4 MiB, batches up to 1,024 operations and 8 MiB, writing at most 128 MiB of values.",
 	},
 	{
-		Reason_REASON_CROSS_SHARD, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "CROSSSLOT", NobodyRetries,
+		Reason_REASON_CROSS_SHARD, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "CROSSSLOT", NoRetry,
 		"The keys of an atomic batch lie in several shards; nothing was written.",
 		"Give the keys one {tag}: keys with the same tag share a shard.",
 	},
 	{
-		Reason_REASON_WRONG_CLUSTER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusMisdirectedRequest, "ERR", NobodyRetries,
+		Reason_REASON_WRONG_CLUSTER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusMisdirectedRequest, "ERR", NoRetry,
 		"The process belongs to another cluster.",
 		"Compare the addresses given to the processes; the message names both cluster ids.",
 	},
 	{
-		Reason_REASON_INVALID_ARGUMENT, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "ERR", NobodyRetries,
-		"The request contradicts itself or lacks something; the message says what.",
+		Reason_REASON_INVALID_ARGUMENT, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "ERR", NoRetry,
+		"The request is inconsistent or incomplete; the message says how.",
 		"Correct the request.",
 	},
 	{
 		Reason_REASON_NOT_AN_INTEGER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusConflict,
-		"ERR value is not an integer or out of range", NobodyRetries,
+		"ERR value is not an integer or out of range", NoRetry,
 		"Increment found a value that is not a decimal integer of 64 bits.",
 		"Put an integer under the key first.",
 	},
@@ -136,31 +136,31 @@ var table = []Row{
 		"Allow more time, or send less at once.",
 	},
 	{
-		Reason_REASON_UNIMPLEMENTED, Kind_KIND_REFUSED, codes.Unimplemented, http.StatusNotImplemented, "ERR", NobodyRetries,
+		Reason_REASON_UNIMPLEMENTED, Kind_KIND_REFUSED, codes.Unimplemented, http.StatusNotImplemented, "ERR", NoRetry,
 		"The process does not serve this call.",
 		"Bring all processes to one version, or use another call.",
 	},
 	{
 		Reason_REASON_NOT_A_NUMBER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusConflict,
-		"ERR value is not a valid float", NobodyRetries,
+		"ERR value is not a valid float", NoRetry,
 		"IncrementFloat found a value that is not a decimal number.",
 		"Put a number under the key first.",
 	},
 	{
 		Reason_REASON_OVERFLOW, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusConflict,
-		"ERR increment or decrement would overflow", NobodyRetries,
+		"ERR increment or decrement would overflow", NoRetry,
 		"The sum would leave the range of 64-bit integers, or would not be a finite number.",
 		"Add less, or put another number under the key first.",
 	},
 	{
 		Reason_REASON_CLOCK_SKEW, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusServiceUnavailable, "TRYAGAIN", ClientRetries,
 		"The write's timestamp is far from the store's time, which the detail gives.",
-		"None: the sender corrects its timestamp. If it lasts, check the clocks of the machines.",
+		"None: the sender corrects its timestamp. If it persists, check the clocks of the machines.",
 	},
 	{
 		Reason_REASON_TOO_STALE, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "TRYAGAIN", RouterRetries,
 		"The replica's state is older than the stale read allows.",
-		"None: the router asks the leader. If it lasts, allow a greater age.",
+		"None: the router asks the leader. If it persists, allow a greater age.",
 	},
 	{
 		Reason_REASON_LEADERSHIP_LOST, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", InSession,

@@ -8,11 +8,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// FuzzRequests holds the generated reader to google's: it means the same by what
-// both take, and takes whatever google's would write. It is stricter with fields
-// whose wire type no version wrote, and takes text that is no UTF-8, which is for
-// whoever reads the text to refuse, and groups that do not match, which nobody
-// writes.
+// FuzzRequests compares the generated decoder with Google's. They agree on input that both
+// accept, and ours accepts all that Google's writes. Ours is stricter about wrong wire types.
+// It accepts invalid UTF-8, which the consumer must reject, and mismatched groups, which no
+// encoder writes.
 func FuzzRequests(f *testing.F) {
 	for _, r := range []*kvpb.Request{
 		{Id: 1, TimeoutMs: 500, Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte("k")}}},

@@ -1,3 +1,2 @@
-// Package localpb holds what a store keeps of itself beside the shards' data.
-// Generated from local.proto.
+// Package localpb holds a store's local metadata. Generated from local.proto.
 package localpb

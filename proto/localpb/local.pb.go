@@ -4,8 +4,7 @@
 // 	protoc        (unknown)
 // source: localpb/local.proto
 
-// What a store keeps of itself beside the shards' data. Each record carries
-// the format in which it was written; a store refuses a newer one by name.
+// A store's local metadata. Each record carries its format, and a store refuses a newer one.
 
 package localpb
 
@@ -29,11 +28,11 @@ type ReplicaState int32
 
 const (
 	ReplicaState_REPLICA_STATE_UNSPECIFIED ReplicaState = 0
-	// Has a name that never acted, and no data.
+	// Has an unused replica ID and no data.
 	ReplicaState_REPLICA_STATE_RESERVED ReplicaState = 1
 	ReplicaState_REPLICA_STATE_RUNNING  ReplicaState = 2
-	// Has a name that never acted, and perhaps data. It acts in no generation up
-	// to that of its seal.
+	// Has an unused replica ID and perhaps data. It takes no part in any generation up to that of
+	// its seal.
 	ReplicaState_REPLICA_STATE_SEALED ReplicaState = 3
 )
 
@@ -80,7 +79,7 @@ func (ReplicaState) EnumDescriptor() ([]byte, []int) {
 	return file_localpb_local_proto_rawDescGZIP(), []int{0}
 }
 
-// Identity is whose data directory this is.
+// Identity identifies the data directory and its owner.
 type Identity struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -89,7 +88,7 @@ type Identity struct {
 	// Zero until the placement driver has admitted the store.
 	Cluster uint64 `protobuf:"varint,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Store   uint64 `protobuf:"varint,4,opt,name=store,proto3" json:"store,omitempty"`
-	// The cluster's, kept here for starts without the placement driver.
+	// A copy of the cluster's setting, for starts without the placement driver.
 	Durability *metapb.Durability `protobuf:"bytes,5,opt,name=durability,proto3" json:"durability,omitempty"`
 	// Likewise.
 	Reads         *metapb.Reads `protobuf:"bytes,6,opt,name=reads,proto3" json:"reads,omitempty"`
@@ -169,8 +168,8 @@ func (x *Identity) GetReads() *metapb.Reads {
 	return nil
 }
 
-// Boot is the newest process life of the store. It is synced before the first
-// message of that life.
+// Boot is the store's latest process start. It is synced before that process sends any
+// message.
 type Boot struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -240,7 +239,7 @@ func (x *Boot) GetOsBootId() string {
 	return ""
 }
 
-// Life is the newest life that was seen of another store.
+// Life is the latest known boot of another store.
 type Life struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -301,8 +300,7 @@ func (x *Life) GetNonce() uint64 {
 	return 0
 }
 
-// Addresses is where the cluster's stores were last, for a start without the
-// placement driver.
+// Addresses caches the stores' addresses, for starts without the placement driver.
 type Addresses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -363,8 +361,7 @@ func (x *Addresses) GetStores() []*metapb.Store {
 	return nil
 }
 
-// Replica is one row of the catalogue. A space that no row names holds nothing
-// that anybody needs.
+// Replica is one row of the catalogue. A space without a row is garbage.
 type Replica struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -512,14 +509,13 @@ func (x *Seal) GetMaxTerm() uint64 {
 	return 0
 }
 
-// Damage is what a replica that lost its log must tell if its shard is formed
-// anew, until its group has taken it in under its new name: then it has all
-// again.
+// Damage is what a replica that lost its log must report to a recovery of its shard. It
+// applies until the replica has rejoined with its new ID.
 type Damage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	// The machine lost its power, and not everything was synced: the state may
-	// lack what was shown, and votes may have been lost.
+	// The machine lost power with unsynced data: the state may lack writes that clients saw, and
+	// votes may be lost.
 	PowerLost bool `protobuf:"varint,2,opt,name=power_lost,json=powerLost,proto3" json:"power_lost,omitempty"`
 	// Why the state may be older than what was synced.
 	Suspect       string `protobuf:"bytes,3,opt,name=suspect,proto3" json:"suspect,omitempty"`
@@ -585,8 +581,7 @@ type Vote struct {
 	Peer   uint64                 `protobuf:"varint,2,opt,name=peer,proto3" json:"peer,omitempty"`
 	Term   uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	Vote   uint64                 `protobuf:"varint,4,opt,name=vote,proto3" json:"vote,omitempty"`
-	// The greatest term of all votes of the store in the shard, under whatever
-	// name.
+	// The highest term in which the store voted in this shard, under any replica ID.
 	MaxTerm       uint64 `protobuf:"varint,5,opt,name=max_term,json=maxTerm,proto3" json:"max_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -657,20 +652,19 @@ func (x *Vote) GetMaxTerm() uint64 {
 	return 0
 }
 
-// Tail is what a clean stop keeps of a replica's log: all that its state has
-// not taken in, and what it has promised. The next life removes it in the batch
-// with which it begins its own log.
+// Tail is the part of a log that a clean stop saves: the hard state and the unapplied entries.
+// The next boot deletes it in the batch that starts its own log.
 type Tail struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Format     uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
 	Peer       uint64                 `protobuf:"varint,2,opt,name=peer,proto3" json:"peer,omitempty"`
 	Generation uint32                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The life that stopped.
+	// The boot that stopped.
 	Boot   uint64 `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`
 	Term   uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
 	Vote   uint64 `protobuf:"varint,6,opt,name=vote,proto3" json:"vote,omitempty"`
 	Commit uint64 `protobuf:"varint,7,opt,name=commit,proto3" json:"commit,omitempty"`
-	// Where the state stood; the entries follow it.
+	// The applied position; the entries follow it.
 	AppliedIndex  uint64   `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	AppliedTerm   uint64   `protobuf:"varint,9,opt,name=applied_term,json=appliedTerm,proto3" json:"applied_term,omitempty"`
 	Entries       []*Entry `protobuf:"bytes,10,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -778,7 +772,7 @@ func (x *Tail) GetEntries() []*Entry {
 	return nil
 }
 
-// Entry is one of a Raft log. Its index follows from its place.
+// Entry is a Raft log entry. Its index follows from its position.
 type Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`

@@ -1,3 +1,3 @@
-// Package metapb holds what every process has to agree on: which shards exist,
-// where they live and under which names. Generated from meta.proto.
+// Package metapb holds the cluster metadata that all processes share: shards, stores and
+// replica IDs. Generated from meta.proto.
 package metapb

@@ -4,8 +4,7 @@
 // 	protoc        (unknown)
 // source: metapb/meta.proto
 
-// What every Miruvor process has to agree on: which shards exist, where they
-// live and under which names.
+// Cluster metadata that all processes share: shards, stores and replica IDs.
 
 package metapb
 
@@ -193,7 +192,7 @@ const (
 	RaftLog_RAFT_LOG_UNSPECIFIED RaftLog = 0
 	// In memory that outlives the process and not the machine. The default.
 	RaftLog_RAFT_LOG_MEMORY RaftLog = 1
-	// On a disk, synced before anybody hears that an entry is kept.
+	// On disk, synced before an entry is acknowledged.
 	RaftLog_RAFT_LOG_DISK RaftLog = 2
 )
 
@@ -238,12 +237,12 @@ func (RaftLog) EnumDescriptor() ([]byte, []int) {
 	return file_metapb_meta_proto_rawDescGZIP(), []int{3}
 }
 
-// When the applied state is made to outlive the machine.
+// When the applied state is synced to disk.
 type WalSync int32
 
 const (
 	WalSync_WAL_SYNC_UNSPECIFIED WalSync = 0
-	// Before it is shown to anybody.
+	// Before it becomes visible.
 	WalSync_WAL_SYNC_ALWAYS WalSync = 1
 	// Every wal_sync_interval_ms. The default.
 	WalSync_WAL_SYNC_INTERVAL WalSync = 2
@@ -350,7 +349,7 @@ func (x *HashRange) GetLast() uint32 {
 // Epoch is what a client request is checked against.
 type Epoch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Grows when a shard is formed anew after it lost a majority of its names.
+	// Grows when a shard is recovered after losing a majority of its replica IDs.
 	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Grows when the range changes.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
@@ -479,9 +478,9 @@ type Store struct {
 	// Random, drawn at each start: a second nonce within one boot betrays a
 	// copied data directory.
 	Nonce uint64 `protobuf:"varint,8,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Its share beside other stores; absent means 1.
+	// Its relative share in placement; absent means 1.
 	Weight *float64 `protobuf:"fixed64,20,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
-	// Labels that a person gave it, over those that it gives itself.
+	// Labels set by an administrator. They override the store's own.
 	GivenLabels   map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -587,9 +586,8 @@ func (x *Store) GetGivenLabels() map[string]string {
 	return nil
 }
 
-// Fence orders what placement drivers order of a shard: first the term of the
-// one that leads, then the number that it gave the order. The shard keeps the
-// greatest that it has heard of, and a lesser one changes nothing any more.
+// Fence orders the instructions for a shard: by the placement driver's term, then by number.
+// The shard stores the highest fence and ignores lower ones.
 type Fence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -654,8 +652,7 @@ type Formation struct {
 	BaseTerm  uint64 `protobuf:"varint,4,opt,name=base_term,json=baseTerm,proto3" json:"base_term,omitempty"`
 	// The store that holds the base; zero for the first generation.
 	Source uint64 `protobuf:"varint,5,opt,name=source,proto3" json:"source,omitempty"`
-	// What acknowledged writes may be missing from the base, in words; empty:
-	// none can be.
+	// Describes the acknowledged writes that the base may lack; empty if none.
 	Loss string `protobuf:"bytes,6,opt,name=loss,proto3" json:"loss,omitempty"`
 	// Wall clock of the placement driver. Versions derive from it from level 2 on.
 	AtMs uint64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -756,11 +753,10 @@ func (x *Formation) GetLevel() uint32 {
 type Seal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	State SealState              `protobuf:"varint,1,opt,name=state,proto3,enum=miruvor.meta.v1.SealState" json:"state,omitempty"`
-	// Counts over the whole life of the shard. Only the newest attempt counts,
-	// and only while its state is sealing: all others are retired for ever.
+	// Counts across generations. Only the newest attempt is valid, and only while the state is
+	// SEALING; all others are permanently retired.
 	Attempt uint64 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// An operator's word for this attempt; absent: nothing acknowledged may be
-	// lost.
+	// An administrator's consent for this attempt. Without it no acknowledged write may be lost.
 	Recovery      *Recovery `protobuf:"bytes,3,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -817,8 +813,8 @@ func (x *Seal) GetRecovery() *Recovery {
 	return nil
 }
 
-// Recovery is what an operator accepted so that a shard can be formed anew
-// although acknowledged writes may be lost.
+// Recovery is an administrator's consent to recover a shard although acknowledged writes may
+// be lost.
 type Recovery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Stores that will never come back. They are banned from the cluster.
@@ -864,7 +860,7 @@ func (x *Recovery) GetDeadStores() []uint64 {
 	return nil
 }
 
-// Shard is the promised part of a shard: it is what the placement driver keeps.
+// Shard is the record of a shard that the placement driver persists.
 type Shard struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -959,8 +955,8 @@ func (x *Shard) GetSeal() *Seal {
 	return nil
 }
 
-// Durability is what a cluster withstands. It is settled when the cluster is
-// made and never changes; unspecified fields mean the default.
+// Durability sets which failures a cluster survives. It is fixed when the cluster is created;
+// unspecified fields mean the default.
 type Durability struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	RaftLog           RaftLog                `protobuf:"varint,1,opt,name=raft_log,json=raftLog,proto3,enum=miruvor.meta.v1.RaftLog" json:"raft_log,omitempty"`
@@ -1021,8 +1017,7 @@ func (x *Durability) GetWalSyncIntervalMs() uint32 {
 	return 0
 }
 
-// Reads is how a cluster serves reads. It is settled when the cluster is made
-// and never changes.
+// Reads sets how a cluster serves reads. It is fixed when the cluster is created.
 type Reads struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Leaders serve reads under leases, which rest on the stores' clocks running

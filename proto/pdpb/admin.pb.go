@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: pdpb/admin.proto
 
-// How a person steers where replicas are, and asks why.
+// The administrator's API to control and explain placement.
 
 package pdpb
 
@@ -29,7 +29,7 @@ const (
 	StoreAction_STORE_ACTION_UNSPECIFIED StoreAction = 0
 	StoreAction_STORE_ACTION_DRAIN       StoreAction = 1
 	StoreAction_STORE_ACTION_UNDRAIN     StoreAction = 2
-	// For good: its id never comes back.
+	// Permanent: the store ID is never reused.
 	StoreAction_STORE_ACTION_REMOVE StoreAction = 3
 	StoreAction_STORE_ACTION_LABEL  StoreAction = 4
 	StoreAction_STORE_ACTION_WEIGH  StoreAction = 5
@@ -142,12 +142,11 @@ type SteerStoreRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Store  uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
 	Action StoreAction            `protobuf:"varint,2,opt,name=action,proto3,enum=miruvor.pd.v1.StoreAction" json:"action,omitempty"`
-	// With LABEL: labels to set over those that the store gives itself. An empty
-	// value takes the label away.
+	// With LABEL: labels that override the store's own. An empty value removes one.
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// With WEIGH.
 	Weight float64 `protobuf:"fixed64,4,opt,name=weight,proto3" json:"weight,omitempty"`
-	// Only say what would follow.
+	// Only report the consequences.
 	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -220,7 +219,7 @@ func (x *SteerStoreRequest) GetDryRun() bool {
 
 type SteerStoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What follows, in plain sentences.
+	// The consequences, human-readable.
 	Statement     []string `protobuf:"bytes,1,rep,name=statement,proto3" json:"statement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -271,8 +270,7 @@ type ChangeShardRequest struct {
 	// Zero: the best one.
 	To     uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	DryRun bool   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Tells one request, however often it is sent, from another that asks for the
-	// same. Zero: none can be told.
+	// Identifies the retries of one request. Zero: no deduplication.
 	Nonce         uint64 `protobuf:"varint,6,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -352,9 +350,9 @@ func (x *ChangeShardRequest) GetNonce() uint64 {
 
 type ChangeShardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operator that was begun, or would be.
+	// The operation that was started, or would be.
 	Operator *Operator `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
-	// What a person should know, in plain sentences.
+	// Notes for the administrator.
 	Statement     []string `protobuf:"bytes,2,rep,name=statement,proto3" json:"statement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -682,17 +680,17 @@ type Operator struct {
 	From  string   `protobuf:"bytes,5,opt,name=from,proto3" json:"from,omitempty"`
 	To    string   `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`
 	Steps []string `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
-	// The step under way, from 1, and why nothing is ordered at the moment.
+	// The current step, from 1, and what it waits for.
 	Step    uint32 `protobuf:"varint,8,opt,name=step,proto3" json:"step,omitempty"`
 	Waits   string `protobuf:"bytes,9,opt,name=waits,proto3" json:"waits,omitempty"`
 	BeganMs int64  `protobuf:"varint,10,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
-	// Bytes that have come, and that there are; the rate in bytes per second and
-	// an estimate of what is left in milliseconds, zero if unknown.
+	// Bytes transferred and in total, the rate in bytes per second, and the estimated remaining
+	// time; zero if unknown.
 	BytesDone  uint64 `protobuf:"varint,11,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
 	BytesTotal uint64 `protobuf:"varint,12,opt,name=bytes_total,json=bytesTotal,proto3" json:"bytes_total,omitempty"`
 	BytesRate  uint64 `protobuf:"varint,13,opt,name=bytes_rate,json=bytesRate,proto3" json:"bytes_rate,omitempty"`
 	LeftMs     uint64 `protobuf:"varint,14,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
-	// Of one that ended.
+	// Set once the operation has ended.
 	EndedMs       int64  `protobuf:"varint,15,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
 	Outcome       string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -843,7 +841,7 @@ func (x *Operator) GetOutcome() string {
 
 type ListOperatorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those that ended as well, the latest first, at most so many.
+	// Also list up to this many finished operations, latest first.
 	History       uint32 `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -890,9 +888,9 @@ type ListOperatorsResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Running []*Operator            `protobuf:"bytes,1,rep,name=running,proto3" json:"running,omitempty"`
 	History []*Operator            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`
-	// Changes that a person asked for and that are not done.
+	// Pending administrator requests.
 	Wishes []*Wish `protobuf:"bytes,3,rep,name=wishes,proto3" json:"wishes,omitempty"`
-	// What is drained.
+	// Stores that are being drained.
 	Drains        []*Drain `protobuf:"bytes,4,rep,name=drains,proto3" json:"drains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -956,8 +954,8 @@ func (x *ListOperatorsResponse) GetDrains() []*Drain {
 	return nil
 }
 
-// Wish is a change of a shard that a person asked for. It outlives the driver
-// that was asked, until it is granted or too old.
+// Wish is an administrator's request to change a shard. It persists across placement driver
+// failovers until it completes or expires.
 type Wish struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -1051,7 +1049,7 @@ type Drain struct {
 	ReplicasLeft uint32                 `protobuf:"varint,2,opt,name=replicas_left,json=replicasLeft,proto3" json:"replicas_left,omitempty"`
 	BytesLeft    uint64                 `protobuf:"varint,3,opt,name=bytes_left,json=bytesLeft,proto3" json:"bytes_left,omitempty"`
 	LeftMs       uint64                 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
-	// It may be switched off.
+	// The store may be shut down.
 	Empty         bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1122,8 +1120,8 @@ func (x *Drain) GetEmpty() bool {
 	return false
 }
 
-// Cancels the operator of that number, or whatever a person asked for the shard
-// and what is under way for it.
+// Cancels the operation with this number, or the shard's administrator requests and running
+// operation.
 type CancelOperatorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -1251,7 +1249,7 @@ func (*ListSchedulersRequest) Descriptor() ([]byte, []int) {
 type ListSchedulersResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Schedulers []*Scheduler           `protobuf:"bytes,1,rep,name=schedulers,proto3" json:"schedulers,omitempty"`
-	// Why nothing is planned at all; empty if things are.
+	// Why all scheduling is halted; empty if it is not.
 	Halted        string `protobuf:"bytes,2,opt,name=halted,proto3" json:"halted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1635,7 +1633,7 @@ func (x *Remark) GetCandidates() []*Verdict {
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Store uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
-	// Empty: nothing refuses it.
+	// The filter that rejects the store; empty if none does.
 	Filter        string `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	Why           string `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1939,7 +1937,7 @@ func (x *SetConfigResponse) GetStatement() []string {
 	return nil
 }
 
-// Steering is what a person asked of placement. It is kept in etcd.
+// Steering holds the administrator's placement settings and requests, in etcd.
 type Steering struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings map[string]string      `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: pdpb/admin.proto
 
-// How a person steers where replicas are, and asks why.
+// The administrator's API to control and explain placement.
 
 package pdpb
 
@@ -38,14 +38,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Placement is served by every placement driver and answered by the one that
-// leads, as PD. What cannot be done is refused with FAILED_PRECONDITION, and
-// the message says why.
+// Placement is served by every placement driver and answered by the leader, like PD. An
+// impossible request fails with FAILED_PRECONDITION and a reason.
 type PlacementClient interface {
 	// Drain, remove, label or weigh a store.
 	SteerStore(ctx context.Context, in *SteerStoreRequest, opts ...grpc.CallOption) (*SteerStoreResponse, error)
-	// Change who replicates or leads one shard. What was asked is kept until it is
-	// done or too old, whoever leads.
+	// Change the replicas or the leader of one shard. The request persists across placement driver
+	// failovers until it completes or expires.
 	ChangeShard(ctx context.Context, in *ChangeShardRequest, opts ...grpc.CallOption) (*ChangeShardResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
@@ -54,7 +53,7 @@ type PlacementClient interface {
 	ListSchedulers(ctx context.Context, in *ListSchedulersRequest, opts ...grpc.CallOption) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.
 	SteerScheduler(ctx context.Context, in *SteerSchedulerRequest, opts ...grpc.CallOption) (*SteerSchedulerResponse, error)
-	// What each scheduler thinks of a shard or a store.
+	// Explain each scheduler's decisions for a shard or a store.
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
 	GetConfig(ctx context.Context, in *GetConfigRequest, opts ...grpc.CallOption) (*GetConfigResponse, error)
 	SetConfig(ctx context.Context, in *SetConfigRequest, opts ...grpc.CallOption) (*SetConfigResponse, error)
@@ -185,14 +184,13 @@ func (c *placementClient) RaiseLevel(ctx context.Context, in *RaiseLevelRequest,
 // All implementations must embed UnimplementedPlacementServer
 // for forward compatibility.
 //
-// Placement is served by every placement driver and answered by the one that
-// leads, as PD. What cannot be done is refused with FAILED_PRECONDITION, and
-// the message says why.
+// Placement is served by every placement driver and answered by the leader, like PD. An
+// impossible request fails with FAILED_PRECONDITION and a reason.
 type PlacementServer interface {
 	// Drain, remove, label or weigh a store.
 	SteerStore(context.Context, *SteerStoreRequest) (*SteerStoreResponse, error)
-	// Change who replicates or leads one shard. What was asked is kept until it is
-	// done or too old, whoever leads.
+	// Change the replicas or the leader of one shard. The request persists across placement driver
+	// failovers until it completes or expires.
 	ChangeShard(context.Context, *ChangeShardRequest) (*ChangeShardResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
@@ -201,7 +199,7 @@ type PlacementServer interface {
 	ListSchedulers(context.Context, *ListSchedulersRequest) (*ListSchedulersResponse, error)
 	// Pause or resume one scheduler, or all of them.
 	SteerScheduler(context.Context, *SteerSchedulerRequest) (*SteerSchedulerResponse, error)
-	// What each scheduler thinks of a shard or a store.
+	// Explain each scheduler's decisions for a shard or a store.
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
 	GetConfig(context.Context, *GetConfigRequest) (*GetConfigResponse, error)
 	SetConfig(context.Context, *SetConfigRequest) (*SetConfigResponse, error)

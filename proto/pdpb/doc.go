@@ -1,3 +1,3 @@
-// Package pdpb holds what the placement driver and the others say to each
-// other. Generated from pd.proto.
+// Package pdpb is the protocol of the placement driver. Generated from pd.proto and
+// admin.proto.
 package pdpb

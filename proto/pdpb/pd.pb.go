@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: pdpb/pd.proto
 
-// What the placement driver and the others say to each other.
+// The protocol between the placement driver and the other processes.
 
 package pdpb
 
@@ -28,20 +28,18 @@ type ReplicaState int32
 
 const (
 	ReplicaState_REPLICA_STATE_UNSPECIFIED ReplicaState = 0
-	// Has a name and waits for the formation of its shard.
+	// Has a replica ID and waits for its shard to be formed.
 	ReplicaState_REPLICA_STATE_RESERVED ReplicaState = 1
 	ReplicaState_REPLICA_STATE_RUNNING  ReplicaState = 2
-	// Lost its log and waits under a new name for its group to take it in; the
-	// reason says what became of the log.
+	// Lost its log and waits to rejoin with a new ID; the reason says what happened to the log.
 	ReplicaState_REPLICA_STATE_JOINING ReplicaState = 3
-	// Runs, but lies behind what its leader's log still holds.
+	// Runs, but needs entries that its leader has compacted.
 	ReplicaState_REPLICA_STATE_NEEDS_SNAPSHOT ReplicaState = 4
-	// Has a name and no data, and waits for its group to take it in.
+	// Has a replica ID and no data, and waits to be added to its group.
 	ReplicaState_REPLICA_STATE_WAITING ReplicaState = 7
 	// Has left its group and keeps its data until it is told to discard them.
 	ReplicaState_REPLICA_STATE_REMOVED ReplicaState = 8
-	// Stopped for good: its generation ends. It acts again when its shard is
-	// formed anew.
+	// Stopped because its generation ends. It runs again when the shard is recovered.
 	ReplicaState_REPLICA_STATE_SEALED ReplicaState = 5
 )
 
@@ -629,19 +627,19 @@ type ReplicaReport struct {
 	// The applied configuration and the index that made it.
 	Peers     []*metapb.Peer `protobuf:"bytes,13,rep,name=peers,proto3" json:"peers,omitempty"`
 	ConfIndex uint64         `protobuf:"varint,14,opt,name=conf_index,json=confIndex,proto3" json:"conf_index,omitempty"`
-	// From a leader: followers that its log no longer reaches.
+	// From a leader: followers that need compacted entries.
 	NeedsSnapshot []uint64 `protobuf:"varint,15,rep,packed,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
-	// States on their way to such followers, and to this replica.
+	// Snapshots being sent to such followers, and to this replica.
 	Sending   []*SnapshotProgress `protobuf:"bytes,20,rep,name=sending,proto3" json:"sending,omitempty"`
 	Receiving *SnapshotProgress   `protobuf:"bytes,21,opt,name=receiving,proto3" json:"receiving,omitempty"`
-	// How much of applied would survive the loss of the machine's power.
+	// The applied index that survives a power failure.
 	Durable uint64 `protobuf:"varint,30,opt,name=durable,proto3" json:"durable,omitempty"`
 	// The greatest fence that has been applied.
 	Fence *metapb.Fence `protobuf:"bytes,31,opt,name=fence,proto3" json:"fence,omitempty"`
 	// From a leader: how far the other members' logs agree with its own.
 	Followers []*FollowerProgress `protobuf:"bytes,32,rep,name=followers,proto3" json:"followers,omitempty"`
-	// Names that have left the group, of each store the greatest. Neither they
-	// nor lesser ones of their stores ever return.
+	// The highest removed replica ID of each store. Neither it nor a lower ID of that store ever
+	// returns.
 	Departed []uint64 `protobuf:"varint,33,rep,packed,name=departed,proto3" json:"departed,omitempty"`
 	// The log holds a change of the members that is not applied yet.
 	ConfPending bool `protobuf:"varint,34,opt,name=conf_pending,json=confPending,proto3" json:"conf_pending,omitempty"`
@@ -650,8 +648,8 @@ type ReplicaReport struct {
 	ConfInLog uint64 `protobuf:"varint,37,opt,name=conf_in_log,json=confInLog,proto3" json:"conf_in_log,omitempty"`
 	// It has left its group and lost its log: it does not even vote any more.
 	Retired bool `protobuf:"varint,36,opt,name=retired,proto3" json:"retired,omitempty"`
-	// Of a sealed replica only. Epoch, applied and peers are those of its state;
-	// peer is the name under which it may act in a later generation.
+	// Only for a sealed replica. Epoch, applied and peers describe its state; peer is its ID for a
+	// later generation.
 	Sealed *SealReport `protobuf:"bytes,35,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	// From a leader: requests that it has served since its process began.
 	ReadsServed  uint64 `protobuf:"varint,60,opt,name=reads_served,json=readsServed,proto3" json:"reads_served,omitempty"`
@@ -950,7 +948,7 @@ func (x *FollowerProgress) GetActive() bool {
 	return false
 }
 
-// SealReport is what a sealed replica tells beside its state.
+// SealReport is the additional report of a sealed replica.
 type SealReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// No replica of this generation or a lower one acts on the store any more.
@@ -958,15 +956,15 @@ type SealReport struct {
 	Attempt    uint64 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The term of the applied entry.
 	AppliedTerm uint64 `protobuf:"varint,3,opt,name=applied_term,json=appliedTerm,proto3" json:"applied_term,omitempty"`
-	// The greatest term that the store is known to have voted in, under whatever
-	// name; some_votes_lost: it may have voted in others.
+	// The highest term that the store is known to have voted in, under any replica ID. With
+	// some_votes_lost it may have voted in others.
 	MaxTerm       uint64 `protobuf:"varint,4,opt,name=max_term,json=maxTerm,proto3" json:"max_term,omitempty"`
 	SomeVotesLost bool   `protobuf:"varint,5,opt,name=some_votes_lost,json=someVotesLost,proto3" json:"some_votes_lost,omitempty"`
-	// Who led in the newest term of which the state knows the leader.
+	// The newest term whose leader the state knows, and that leader.
 	EpochTerm   uint64 `protobuf:"varint,6,opt,name=epoch_term,json=epochTerm,proto3" json:"epoch_term,omitempty"`
 	EpochLeader uint64 `protobuf:"varint,7,opt,name=epoch_leader,json=epochLeader,proto3" json:"epoch_leader,omitempty"`
-	// The machine lost its power before the state was synced: the state may lack
-	// what was shown.
+	// The machine lost power before the state was synced: the state may lack writes that clients
+	// saw.
 	PowerLost bool `protobuf:"varint,8,opt,name=power_lost,json=powerLost,proto3" json:"power_lost,omitempty"`
 	// Why the state may be older than what was synced; empty: it is not.
 	Suspect       string `protobuf:"bytes,9,opt,name=suspect,proto3" json:"suspect,omitempty"`
@@ -1138,7 +1136,7 @@ type StoreStats struct {
 	LogState       string                 `protobuf:"bytes,5,opt,name=log_state,json=logState,proto3" json:"log_state,omitempty"`
 	// How many replicas the store can have; zero if it does not say.
 	MaxReplicas uint32 `protobuf:"varint,6,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"`
-	// How long a batch of writes takes the engine, lately.
+	// The engine's recent latency for a write batch.
 	WriteMicros uint64 `protobuf:"varint,20,opt,name=write_micros,json=writeMicros,proto3" json:"write_micros,omitempty"`
 	// What the store knows to be wrong with itself, at most one of each kind.
 	Problems []*StoreProblem `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
@@ -1305,8 +1303,8 @@ func (x *StoreProblem) GetTodo() string {
 
 type StoreReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the first message of a stream only, which reports nothing yet: the
-	// answer to it tells whose orders the store heeds from now on.
+	// Only in the first message of a stream, which reports nothing else. The response sets the
+	// term whose instructions the store accepts.
 	Identity *RegisterRequest `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	// Whether replicas lists all of them, or only those that changed.
 	Full     bool             `protobuf:"varint,2,opt,name=full,proto3" json:"full,omitempty"`
@@ -1392,15 +1390,15 @@ func (x *StoreReport) GetDiscarded() []uint64 {
 	return nil
 }
 
-// Orders are idempotent; PD repeats what a report has not shown as done.
+// Orders are idempotent instructions. PD repeats each until a report shows it done.
 type Orders struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Orders []*Order               `protobuf:"bytes,1,rep,name=orders,proto3" json:"orders,omitempty"`
 	// Set when newer than the one the store reported.
 	StoresVersion uint64          `protobuf:"varint,2,opt,name=stores_version,json=storesVersion,proto3" json:"stores_version,omitempty"`
 	Stores        []*metapb.Store `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
-	// Of the driver that gives them. A store obeys none of a lesser term than it
-	// has heard: what such a driver believes may be long over.
+	// The placement driver's term. A store ignores instructions of a lower term than it has seen,
+	// because they may be stale.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	// The cluster's feature level; unset means 1.
 	Level         uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
@@ -1632,7 +1630,7 @@ type isOrder_Step interface {
 }
 
 type Order_Reserve struct {
-	// Mint a name for a replica of the shard and report it.
+	// Allocate a replica ID for the shard and report it.
 	Reserve *Reserve `protobuf:"bytes,2,opt,name=reserve,proto3,oneof"`
 }
 
@@ -1642,8 +1640,7 @@ type Order_Form struct {
 }
 
 type Order_Create struct {
-	// Of a shard that runs: mint a name, start a replica without data under
-	// it, and report it as waiting.
+	// For a running shard: allocate a replica ID, start an empty replica and report it as waiting.
 	Create *Create `protobuf:"bytes,10,opt,name=create,proto3,oneof"`
 }
 
@@ -1653,12 +1650,12 @@ type Order_Change struct {
 }
 
 type Order_RaiseFence struct {
-	// To the leader: have the shard hear of a fence.
+	// To the leader: propose a fence.
 	RaiseFence *RaiseFence `protobuf:"bytes,12,opt,name=raise_fence,json=raiseFence,proto3,oneof"`
 }
 
 type Order_Transfer struct {
-	// To the leader: hand the leadership over.
+	// To the leader: transfer leadership.
 	Transfer *Transfer `protobuf:"bytes,13,opt,name=transfer,proto3,oneof"`
 }
 
@@ -1668,17 +1665,17 @@ type Order_Discard struct {
 }
 
 type Order_Admit struct {
-	// To the leader: take a new name in that nobody it asks can take in.
+	// To the leader: add a rejoining replica whose own requests do not reach it.
 	Admit *Admit `protobuf:"bytes,15,opt,name=admit,proto3,oneof"`
 }
 
 type Order_Seal struct {
-	// Stop acting in the generation of shard for good, and report.
+	// Stop taking part in the shard's generation, and report.
 	Seal *Seal `protobuf:"bytes,4,opt,name=seal,proto3,oneof"`
 }
 
 type Order_Unseal struct {
-	// Act again: the attempt of the seal was retired.
+	// Resume: the seal attempt was retired.
 	Unseal *Unseal `protobuf:"bytes,5,opt,name=unseal,proto3,oneof"`
 }
 
@@ -1810,15 +1807,14 @@ func (*Create) Descriptor() ([]byte, []int) {
 	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
-// Change is one step of the members, which is taken whole or not at all. One of
-// several changes goes through a joint configuration, which the shard leaves by
-// itself.
+// Change is an atomic membership change. With several parts it goes through a joint
+// configuration, which the shard leaves automatically.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the configuration that it was planned on. It changes nothing
 	// if that is no longer the applied one, or if it is joint.
 	ConfIndex uint64 `protobuf:"varint,1,opt,name=conf_index,json=confIndex,proto3" json:"conf_index,omitempty"`
-	// It changes nothing behind a greater one.
+	// The change has no effect if the shard has a higher fence.
 	Fence         *metapb.Fence `protobuf:"bytes,2,opt,name=fence,proto3" json:"fence,omitempty"`
 	Changes       []*PeerChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2026,8 +2022,8 @@ func (x *Transfer) GetConfIndex() uint64 {
 	return 0
 }
 
-// Admit passes on what a joining replica asks: the stores that it knows as
-// members may all have left the group since it lost its log.
+// Admit forwards a join request. All members that the joining replica knows may have left the
+// group since it lost its log.
 type Admit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
@@ -2072,7 +2068,7 @@ func (x *Admit) GetPeer() uint64 {
 	return 0
 }
 
-// Discard names the replica, so that one that comes later is never hit.
+// Discard carries the replica ID, so that it never removes a later replica.
 type Discard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
@@ -2213,8 +2209,8 @@ func (x *Unseal) GetAttempt() uint64 {
 	return 0
 }
 
-// RouteVersion orders the states of the route table. Another first part means
-// that only a full table can follow.
+// RouteVersion orders the states of the route table. After a change of revision only a full
+// table can follow.
 type RouteVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2644,10 +2640,9 @@ type ClusterStatusResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Cluster  uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Settings *ClusterSettings       `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	// "waiting for stores", "forming", "taking over" or "running". A driver that
-	// has just begun to lead takes over until each store has reported to it, or
-	// has been waited for long enough: what it says of stores and shards is not
-	// all there is meanwhile.
+	// "waiting for stores", "forming", "taking over" or "running". A new leader is taking over
+	// until every store has reported or timed out. Until then its view of stores and shards is
+	// incomplete.
 	Phase                 string          `protobuf:"bytes,3,opt,name=phase,proto3" json:"phase,omitempty"`
 	PdLeader              string          `protobuf:"bytes,4,opt,name=pd_leader,json=pdLeader,proto3" json:"pd_leader,omitempty"`
 	Pds                   []string        `protobuf:"bytes,5,rep,name=pds,proto3" json:"pds,omitempty"`
@@ -2657,13 +2652,13 @@ type ClusterStatusResponse struct {
 	ShardsTotal           uint32          `protobuf:"varint,9,opt,name=shards_total,json=shardsTotal,proto3" json:"shards_total,omitempty"`
 	ShardsWithLeader      uint32          `protobuf:"varint,10,opt,name=shards_with_leader,json=shardsWithLeader,proto3" json:"shards_with_leader,omitempty"`
 	ShardsFullyReplicated uint32          `protobuf:"varint,11,opt,name=shards_fully_replicated,json=shardsFullyReplicated,proto3" json:"shards_fully_replicated,omitempty"`
-	// What a person must know or do; empty means nothing.
+	// Issues for the administrator; empty if there are none.
 	Findings []string `protobuf:"bytes,12,rep,name=findings,proto3" json:"findings,omitempty"`
-	// The findings again, with what is to be done apart from what is.
+	// The same issues, with problem and remedy in separate fields.
 	Details []*Finding `protobuf:"bytes,13,rep,name=details,proto3" json:"details,omitempty"`
-	// How many stores have reported to the driver that leads, since it does.
+	// How many stores have reported since the current leader was elected.
 	StoresReported uint32 `protobuf:"varint,14,opt,name=stores_reported,json=storesReported,proto3" json:"stores_reported,omitempty"`
-	// How many replicas each shard shall have by now.
+	// The current target number of replicas per shard.
 	ReplicasWanted uint32 `protobuf:"varint,15,opt,name=replicas_wanted,json=replicasWanted,proto3" json:"replicas_wanted,omitempty"`
 	// Unset if the placement driver supports level 1 only.
 	Level         *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
@@ -2816,7 +2811,7 @@ func (x *ClusterStatusResponse) GetLevel() *LevelStatus {
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	What  string                 `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// What a person must do; empty: it passes by itself.
+	// The action required; empty if the issue resolves itself.
 	Todo string `protobuf:"bytes,2,opt,name=todo,proto3" json:"todo,omitempty"`
 	// Some keys cannot be read or written meanwhile.
 	Outage        bool `protobuf:"varint,3,opt,name=outage,proto3" json:"outage,omitempty"`
@@ -3255,10 +3250,10 @@ type RecoverShardRequest struct {
 	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	// Stores that will never come back, to be banned from the cluster.
 	DeadStores []uint64 `protobuf:"varint,2,rep,packed,name=dead_stores,json=deadStores,proto3" json:"dead_stores,omitempty"`
-	// Do it. Otherwise only say what would be done.
+	// Perform the recovery. Otherwise it is a dry run.
 	Commit bool `protobuf:"varint,3,opt,name=commit,proto3" json:"commit,omitempty"`
-	// With commit: the attempt that the statement spoke of. It is refused if
-	// something happened since.
+	// With commit: the attempt that the dry run described. The request is refused if it has
+	// changed.
 	Attempt       uint64 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Generation    uint32 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3339,9 +3334,9 @@ type RecoverShardResponse struct {
 	Statement []string `protobuf:"bytes,4,rep,name=statement,proto3" json:"statement,omitempty"`
 	// What may be lost, in plain sentences.
 	Loss []string `protobuf:"bytes,5,rep,name=loss,proto3" json:"loss,omitempty"`
-	// What stands in the way; empty: it can be done.
+	// What blocks the recovery; empty if nothing does.
 	Obstacle string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
-	// It was done, as far as the placement driver has to do with it.
+	// The placement driver has done its part of the recovery.
 	Committed     bool `protobuf:"varint,7,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3432,7 +3427,7 @@ type LevelStatus struct {
 	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
 	// The highest level that the leading placement driver supports.
 	NewestLevel uint32 `protobuf:"varint,2,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
-	// Why the level cannot be raised, one finding per process.
+	// Why the level cannot be raised, one issue per process.
 	Blockers []*Finding `protobuf:"bytes,3,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// What remains of the waiting time, if nothing blocks the raise.
 	RaiseInMs uint64 `protobuf:"varint,4,opt,name=raise_in_ms,json=raiseInMs,proto3" json:"raise_in_ms,omitempty"`

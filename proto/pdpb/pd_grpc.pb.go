@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: pdpb/pd.proto
 
-// What the placement driver and the others say to each other.
+// The protocol between the placement driver and the other processes.
 
 package pdpb
 
@@ -36,16 +36,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// PD is served by every placement driver. One that does not lead passes calls
-// on to the leader. To a caller who follows the leader by itself, and says so in
-// the metadata miruvor-follows-leader, it answers with FAILED_PRECONDITION and a
-// LeaderHint detail instead; so it does if it knows no leader.
+// PD is served by every placement driver. A follower forwards calls to the leader. If it knows
+// no leader, or the caller sets the metadata miruvor-follows-leader, it returns
+// FAILED_PRECONDITION with a LeaderHint detail instead.
 type PDClient interface {
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// Register gives a new data directory its store id, and checks a known one.
 	Register(ctx context.Context, in *RegisterRequest, opts ...grpc.CallOption) (*RegisterResponse, error)
-	// One stream per store: a full report first, then what changed each second.
-	// PD never calls a store: orders go back on this stream.
+	// One stream per store: a full report first, then the changes each second. PD never calls a
+	// store: instructions go back on this stream.
 	Heartbeat(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StoreReport, Orders], error)
 	// The whole route table once, then coalesced changes.
 	WatchRoutes(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RouteUpdate], error)
@@ -54,8 +53,8 @@ type PDClient interface {
 	ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error)
 	ListStores(ctx context.Context, in *ListStoresRequest, opts ...grpc.CallOption) (*ListStoresResponse, error)
 	ListShards(ctx context.Context, in *ListShardsRequest, opts ...grpc.CallOption) (*ListShardsResponse, error)
-	// Forms a shard anew that would stay down otherwise, on an operator's word
-	// that acknowledged writes may be lost.
+	// Recovers a shard that would otherwise stay down. The administrator accepts that acknowledged
+	// writes may be lost.
 	RecoverShard(ctx context.Context, in *RecoverShardRequest, opts ...grpc.CallOption) (*RecoverShardResponse, error)
 }
 
@@ -176,16 +175,15 @@ func (c *pDClient) RecoverShard(ctx context.Context, in *RecoverShardRequest, op
 // All implementations must embed UnimplementedPDServer
 // for forward compatibility.
 //
-// PD is served by every placement driver. One that does not lead passes calls
-// on to the leader. To a caller who follows the leader by itself, and says so in
-// the metadata miruvor-follows-leader, it answers with FAILED_PRECONDITION and a
-// LeaderHint detail instead; so it does if it knows no leader.
+// PD is served by every placement driver. A follower forwards calls to the leader. If it knows
+// no leader, or the caller sets the metadata miruvor-follows-leader, it returns
+// FAILED_PRECONDITION with a LeaderHint detail instead.
 type PDServer interface {
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// Register gives a new data directory its store id, and checks a known one.
 	Register(context.Context, *RegisterRequest) (*RegisterResponse, error)
-	// One stream per store: a full report first, then what changed each second.
-	// PD never calls a store: orders go back on this stream.
+	// One stream per store: a full report first, then the changes each second. PD never calls a
+	// store: instructions go back on this stream.
 	Heartbeat(grpc.BidiStreamingServer[StoreReport, Orders]) error
 	// The whole route table once, then coalesced changes.
 	WatchRoutes(*WatchRoutesRequest, grpc.ServerStreamingServer[RouteUpdate]) error
@@ -194,8 +192,8 @@ type PDServer interface {
 	ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error)
 	ListStores(context.Context, *ListStoresRequest) (*ListStoresResponse, error)
 	ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error)
-	// Forms a shard anew that would stay down otherwise, on an operator's word
-	// that acknowledged writes may be lost.
+	// Recovers a shard that would otherwise stay down. The administrator accepts that acknowledged
+	// writes may be lost.
 	RecoverShard(context.Context, *RecoverShardRequest) (*RecoverShardResponse, error)
 	mustEmbedUnimplementedPDServer()
 }

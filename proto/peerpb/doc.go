@@ -1,3 +1,2 @@
-// Package peerpb holds what stores say to each other. Generated from
-// peer.proto.
+// Package peerpb is the protocol between stores. Generated from peer.proto.
 package peerpb

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: peerpb/peer.proto
 
-// What stores say to each other.
+// The protocol between stores.
 
 package peerpb
 
@@ -256,7 +256,7 @@ func (x *Welcome) GetNewestLevel() uint32 {
 	return 0
 }
 
-// Refused travels in the status details of a stream that was not welcomed.
+// Refused is in the status details of a rejected stream.
 type Refused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Refusal       Refusal                `protobuf:"varint,1,opt,name=refusal,proto3,enum=miruvor.peer.v1.Refusal" json:"refusal,omitempty"`
@@ -311,23 +311,21 @@ type Envelope struct {
 	To         uint64                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	// A go.etcd.io/raft/v3 raftpb.Message.
 	Message []byte `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// Instead of a message: from is a new name that asks the group's leader to
-	// take it in in place of its store's former one. to is any replica of the
-	// receiving store.
+	// Instead of a message: `from` is a new replica ID that asks the leader to replace its store's
+	// former one. `to` is any replica of the receiving store.
 	Join bool `protobuf:"varint,6,opt,name=join,proto3" json:"join,omitempty"`
-	// Instead of a message: from leads the group and puts it to sleep. message
-	// has only term, index and commit: where to must stand to sleep as well.
+	// Instead of a message: the leader `from` quiesces the group. `message` has only the term,
+	// index and commit that `to` must match to quiesce too.
 	Sleep bool `protobuf:"varint,7,opt,name=sleep,proto3" json:"sleep,omitempty"`
-	// The stores of members that from does not hear; their return ends the sleep.
+	// The stores of unresponsive members. The group wakes when one returns.
 	Dead []uint64 `protobuf:"varint,8,rep,name=dead,proto3" json:"dead,omitempty"`
-	// Instead of a message, if not zero: the store of from lives, in the boot that
-	// from names and the life that has this nonce. shard is zero.
+	// Instead of a message, if not zero: a heartbeat of the store and boot in `from`, with the
+	// nonce of that process. `shard` is zero.
 	Nonce uint64 `protobuf:"varint,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Instead of a message: from is a name of the generation that has not acted
-	// yet and needs a state to begin with. to is any replica of the receiving
-	// store.
+	// Instead of a message: `from` is a member of the generation that has not run yet and needs an
+	// initial snapshot. `to` is any replica of the receiving store.
 	Want bool `protobuf:"varint,10,opt,name=want,proto3" json:"want,omitempty"`
-	// With nonce: the wall clock of the store of from, in ms since 1970.
+	// With nonce: the sender's wall clock, in ms since 1970.
 	Clock         uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -572,7 +570,7 @@ type SnapshotHeader struct {
 	To         uint64                 `protobuf:"varint,5,opt,name=to,proto3" json:"to,omitempty"`
 	// A raftpb.Message of type MsgSnap, whose metadata is that of the pairs.
 	Message []byte `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
-	// What the sender expects to send, for people.
+	// The estimated size, for progress reports.
 	Bytes uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The receiver begins a generation with it.
 	Wanted bool `protobuf:"varint,8,opt,name=wanted,proto3" json:"wanted,omitempty"`
@@ -675,7 +673,7 @@ func (x *SnapshotHeader) GetLevel() uint32 {
 	return 0
 }
 
-// SnapshotEnd says what was sent in all.
+// SnapshotEnd holds the totals of the transfer.
 type SnapshotEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pairs uint64                 `protobuf:"varint,1,opt,name=pairs,proto3" json:"pairs,omitempty"`
@@ -739,7 +737,7 @@ func (x *SnapshotEnd) GetSum() uint32 {
 
 type SnapshotReceived struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False: the replica had come up to it by itself, or has another leader now.
+	// False if the replica had already caught up, or has another leader now.
 	Installed     bool `protobuf:"varint,1,opt,name=installed,proto3" json:"installed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: peerpb/peer.proto
 
-// What stores say to each other.
+// The protocol between stores.
 
 package peerpb
 
@@ -33,9 +33,9 @@ type PeersClient interface {
 	// hello; the receiver answers it with a welcome or ends the stream with the
 	// reason. Nothing else flows back.
 	Deliver(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Frame, Welcome], error)
-	// The state of one replica for a follower that its leader's log no longer
-	// reaches. The first chunk carries only the header, the last only the end.
-	// The answer comes when the state is installed, or was of no use any more.
+	// Sends a snapshot to a follower that needs compacted entries. The first chunk carries only
+	// the header, the last only the end. The response comes once the snapshot is installed or
+	// discarded.
 	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotReceived], error)
 }
 
@@ -81,9 +81,9 @@ type PeersServer interface {
 	// hello; the receiver answers it with a welcome or ends the stream with the
 	// reason. Nothing else flows back.
 	Deliver(grpc.BidiStreamingServer[Frame, Welcome]) error
-	// The state of one replica for a follower that its leader's log no longer
-	// reaches. The first chunk carries only the header, the last only the end.
-	// The answer comes when the state is installed, or was of no use any more.
+	// Sends a snapshot to a follower that needs compacted entries. The first chunk carries only
+	// the header, the last only the end. The response comes once the snapshot is installed or
+	// discarded.
 	Snapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotReceived]) error
 	mustEmbedUnimplementedPeersServer()
 }

@@ -223,5 +223,5 @@ func retries(o Options) []backoff.RetryOption {
 // another one will lead.
 func Passes(err error) bool {
 	var e *client.Error
-	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NobodyRetries
+	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry
 }
