@@ -16,39 +16,35 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Config is what a storage node is told at its start.
+// Config configures a storage node.
 type Config struct {
 	// DataDir holds the engine and with it the node's identity. Required.
 	DataDir string
 	// Addr is where routers and other stores reach the node. Default
 	// 127.0.0.1:7610; port 0 takes a free one.
 	Addr string
-	// AdvertiseAddr is what others are told to call. Default Addr.
+	// AdvertiseAddr is the address that other processes dial. Default Addr.
 	AdvertiseAddr string
 	// MetricsAddr serves /metrics, /healthz, /readyz and pprof. Default
 	// 127.0.0.1:7611.
 	MetricsAddr string
 	// PDs are the placement drivers. Default 127.0.0.1:7510.
 	PDs []string
-	// RaftLogDir is where the Raft log lies. If the cluster keeps it in memory,
-	// the default is in /dev/shm, by user, cluster and store: memory that
-	// outlives the process is what makes a process crash a plain restart. If it
-	// keeps it on a disk, the default is DataDir/raft, and a place in memory is
-	// refused.
+	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user,
+	// cluster and store, so that the log survives a process crash. With raft.log=disk the default
+	// is DataDir/raft, and a tmpfs is refused.
 	RaftLogDir string
 	// RetainBytes bounds the log entries kept for followers to catch up from:
 	// 256 MiB. The files in RaftLogDir take up to twice as much and 64 MiB.
 	RetainBytes int64
-	// SnapshotBytesPerSecond bounds what is sent to followers that need a whole
-	// state: 64 MiB.
+	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots: 64 MiB.
 	SnapshotBytesPerSecond int64
-	// NoSleep keeps replicas awake though nobody uses their groups. All nodes of
-	// a cluster should agree.
+	// NoSleep disables the quiescing of idle groups. All nodes of a cluster should agree.
 	NoSleep bool
 	// NoReadBoost leaves GOMAXPROCS unchanged while reads wait for the disk.
 	NoReadBoost bool
-	// MaxClockSkew is how far the node's clock may be from the median of those
-	// that it hears for it to lead: 500 ms.
+	// MaxClockSkew is how far the clock may differ from the median of the reachable nodes before
+	// this node stops leading: 500 ms.
 	MaxClockSkew time.Duration
 	// Labels place the node, such as zone=a.
 	Labels map[string]string
@@ -56,13 +52,11 @@ type Config struct {
 
 	// OpenEngine opens the engine in a directory. Required.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
-	// MaxReplicas is how many the engine has room for, as the placement drivers
-	// are told. Zero tells them nothing.
+	// MaxReplicas is the engine's capacity, reported to the placement driver unless zero.
 	MaxReplicas int
 	// Workers, Readers: see store.Config.
 	Workers, Readers int
-	// StopTimeout bounds a graceful stop, half of it the giving away of
-	// leaderships: 4 s.
+	// StopTimeout bounds a graceful stop: 4 s. Leader transfers may take half of it.
 	StopTimeout time.Duration
 
 	Log     *slog.Logger
@@ -128,6 +122,6 @@ func (c *Config) raftLogDir(disk bool, cluster ident.ClusterID, store ident.Stor
 	return segment.DefaultPath(cluster, store)
 }
 
-// segmentBytes is the room for the log's files: what is retained, as much
-// again for what old files still hold of it, and slack.
+// segmentBytes is the budget of the log files: the retained entries, as much again for
+// obsolete entries in old files, and slack.
 func (c *Config) segmentBytes() int64 { return 2*c.RetainBytes + 64<<20 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Formats are the newest formats that a storage node writes; it reads these and
-// all older ones. That of the database is the engine's, which main knows.
+// Formats lists the newest formats that a storage node writes; it also reads all older ones.
+// Package main adds the format of the engine.
 func Formats() []version.Format {
 	return []version.Format{
 		{Name: "log entries", Version: command.Format},

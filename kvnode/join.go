@@ -32,12 +32,12 @@ func (n *Node) openPD() error {
 	return err
 }
 
-// join registers this life with the placement driver. A directory that has an
-// identity does not wait for the answer: its replicas act as soon as either
-// the placement driver or enough of its peers have accepted this life (R1).
+// join registers this boot with the placement driver. A store that has an ID does not wait for
+// the response: its replicas start once the placement driver or enough peers have accepted
+// this boot (R1).
 func (n *Node) join(ctx context.Context) error {
 	if n.local.Identity.Store == 0 {
-		n.enter("waiting for a placement driver to admit this new store")
+		n.setPhase("waiting for a placement driver to admit this new store")
 		if err := n.checkLogPlace(ctx); err != nil {
 			return err
 		}
@@ -58,7 +58,7 @@ func (n *Node) register(ctx context.Context) error {
 		return fmt.Errorf("register with the placement driver: %w", err)
 	}
 	n.pd.Bind(ident.ClusterID(r.Cluster))
-	if err := n.settle(r.Settings); err != nil {
+	if err := n.saveSettings(r.Settings); err != nil {
 		return err
 	}
 	if n.local.Identity.Store == 0 {
@@ -129,8 +129,8 @@ func (n *Node) openStore() error {
 		Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: n.logDir,
 		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
-		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.suspect(),
-		Leases: n.local.Leases(), QuiesceAfter: n.sleepAfter(), NoReadBoost: n.config.NoReadBoost,
+		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.checkDataLoss(),
+		Leases: n.local.Leases(), QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.config.Readers, RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		Log: n.config.Log, Metrics: n.config.Metrics,
 	})
@@ -141,7 +141,7 @@ func (n *Node) openStore() error {
 	if err != nil {
 		return err
 	}
-	n.meet(known.Stores)
+	n.setPeerAddresses(known.Stores)
 	return nil
 }
 
@@ -168,8 +168,8 @@ func (n *Node) openTransport() error {
 	return err
 }
 
-// meet tells the transport where the stores are.
-func (n *Node) meet(stores []*metapb.Store) {
+// setPeerAddresses tells the transport where the stores are.
+func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	addresses := make(map[ident.StoreID]string, len(stores))
 	for _, s := range stores {
 		addresses[ident.StoreID(s.Id)] = s.Addr
@@ -177,9 +177,8 @@ func (n *Node) meet(stores []*metapb.Store) {
 	n.transport.SetStores(addresses)
 }
 
-// permit says whether nobody else can be acting under this store's name: the
-// placement driver has accepted this life, or a majority of the other stores
-// of a group have (R1).
+// permit reports whether this process is known to be the only one with its store ID: the
+// placement driver, or a majority of a group's other stores, has accepted this boot (R1).
 func (n *Node) permit(others []ident.StoreID) bool {
 	select {
 	case <-n.admitted:
@@ -206,8 +205,8 @@ func (h host) Remember(id ident.StoreID, life transport.Life) error {
 	return h.local.SaveLife(id, life.Boot, life.Nonce)
 }
 
-// Answered implements transport.Host. A store that has seen a later life of
-// this directory proves that this process runs on an old copy of it.
+// Answered implements transport.Host. If a peer has seen a later boot of this store, this
+// process runs on an old copy of the data directory.
 func (h host) Answered(id ident.StoreID, err error) {
 	var refused *transport.Refused
 	switch {
@@ -228,7 +227,7 @@ func (h host) Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.S
 	return snapshot.Receive(ctx, h.store, from, header, next)
 }
 
-// openSnapshot begins to send a state to another store.
+// openSnapshot opens a snapshot stream to another store.
 func (n *Node) openSnapshot(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (snapshot.Stream, error) {
 	stream, err := n.transport.OpenSnapshot(ctx, to, header)
 	if err != nil {
@@ -237,8 +236,7 @@ func (n *Node) openSnapshot(ctx context.Context, to ident.StoreID, header *peerp
 	return stream, nil
 }
 
-// saveAddresses keeps where the stores are for a start without the placement
-// driver.
+// saveAddresses persists the peers' addresses for a start without the placement driver.
 func (n *Node) saveAddresses(version uint64, stores []*metapb.Store) {
 	if err := n.local.SaveAddresses(&localpb.Addresses{Version: version, Stores: stores}); err != nil {
 		n.fail(err)

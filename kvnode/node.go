@@ -48,7 +48,7 @@ type Node struct {
 	store     *store.Store
 	monitor   *monitor // set before phase becomes ""
 
-	// admitted is closed when the placement driver has accepted this life.
+	// admitted is closed when the placement driver has accepted this boot.
 	admitted chan struct{}
 	// phase says what the node waits for, "" when it serves.
 	phase atomic.Pointer[string]
@@ -57,12 +57,11 @@ type Node struct {
 	// fatal ends Run.
 	fatal    chan error
 	stopping chan struct{}
-	visitors *visitors // the streams of routers
+	drainer  *drainer // the streams of routers
 	loops    sync.WaitGroup
 }
 
-// New takes the node's ports, so that a taken one is found before anything
-// else happens.
+// New binds the node's ports, so that a port conflict is reported first.
 func New(c Config) (*Node, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -70,10 +69,10 @@ func New(c Config) (*Node, error) {
 	}
 	n := &Node{
 		config: c, admitted: make(chan struct{}), stopping: make(chan struct{}),
-		visitors: newVisitors(), fatal: make(chan error, 1), health: health.NewServer(),
+		drainer: newDrainer(), fatal: make(chan error, 1), health: health.NewServer(),
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
-	n.enter("starting")
+	n.setPhase("starting")
 	if err := listen.Told(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err
 	}
@@ -99,7 +98,7 @@ func (n *Node) Addr() string {
 // MetricsAddr is where the node serves its metrics.
 func (n *Node) MetricsAddr() string { return n.telemetry.Addr() }
 
-func (n *Node) enter(phase string) { n.phase.Store(&phase) }
+func (n *Node) setPhase(phase string) { n.phase.Store(&phase) }
 
 // ready is the answer of /readyz.
 func (n *Node) ready() error {
@@ -137,8 +136,7 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// open takes up what the last life left and finds the node's place in its
-// cluster.
+// open recovers the stored state and joins the cluster.
 func (n *Node) open(ctx context.Context) error {
 	if err := n.openEngine(); err != nil {
 		return err
@@ -174,21 +172,21 @@ func (n *Node) openEngine() error {
 	return err
 }
 
-// serve runs the node until it shall stop.
+// serve runs the node until ctx ends or a fatal error occurs.
 func (n *Node) serve(ctx context.Context) error {
 	n.startMonitor(ctx)
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
 	n.store.Start()
-	n.enter("")
+	n.setPhase("")
 	id := n.local.Identity
 	n.config.Log.Info("serving", "store", id.Store, "cluster", fmt.Sprintf("%016x", id.Cluster),
 		"boot", n.local.Boot.Boot, "addr", n.Addr(), "data", n.config.DataDir, "log", n.logDir)
 	select {
 	case <-ctx.Done():
 		n.config.Log.Info("stopping")
-		n.enter("stopping")
-		n.depart()
+		n.setPhase("stopping")
+		n.transferLeaderships()
 		return nil
 	case err := <-n.fatal:
 		if n.store.Failed() {
@@ -214,17 +212,16 @@ func (n *Node) listenAndServe() {
 	})
 }
 
-// close ends everything in the opposite order of its beginning. It answers
-// what is under way within the stop timeout.
+// close stops the components in reverse order. Requests in flight may complete within the stop
+// timeout.
 func (n *Node) close() error {
-	n.enter("stopping")
+	n.setPhase("stopping")
 	n.health.Shutdown()
 	close(n.stopping)
 	ctx, cancel := context.WithTimeout(context.Background(), n.config.StopTimeout)
 	defer cancel()
-	// What routers wait for may need the other stores' votes: the ways to them
-	// are closed only when the routers have their answers.
-	n.visitors.close(ctx)
+	// Requests in flight may need a quorum, so drain them before closing the transport.
+	n.drainer.close(ctx)
 	if n.transport != nil {
 		n.transport.Close()
 	}

@@ -13,17 +13,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reporter tells the placement driver what changed and hands on its orders.
+// reporter sends changes to the placement driver and passes its instructions to the store.
 type reporter struct {
 	node *Node
-	// told is what the placement driver was told of each replica.
-	told map[uint64]*pdpb.ReplicaReport
+	// reported is the last report sent for each replica.
+	reported map[uint64]*pdpb.ReplicaReport
 	// stores is the version of the store list that this node has.
 	stores uint64
 }
 
-// report runs until ctx ends. It waits for the admission of this life first:
-// an identity that the placement driver has not seen would be refused.
+// report sends heartbeats until ctx ends. It waits for the registration first, because the
+// placement driver refuses a boot that it has not seen.
 func (n *Node) report(ctx context.Context) {
 	select {
 	case <-n.admitted:
@@ -38,7 +38,7 @@ func (n *Node) report(ctx context.Context) {
 	r := &reporter{node: n}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
 		Identity: n.registration(), Interval: time.Second, Wake: n.reportNow,
-		Report: r.report, Obey: r.obey,
+		Report: r.report, Obey: r.handleInstructions,
 	})
 	if err != nil && ctx.Err() == nil {
 		n.fail(err)
@@ -72,39 +72,39 @@ func signal(c chan<- struct{}) {
 // report says what changed since the last one, or everything.
 func (r *reporter) report(full bool) *pdpb.StoreReport {
 	if full {
-		r.told, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0
+		r.reported, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0
 	}
 	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores}
 	replicas := r.node.store.Report()
 	if replicas == nil {
-		return report // the store is stopping, and says nothing of them
+		return report // the store is stopping
 	}
-	gone := maps.Clone(r.told)
+	gone := maps.Clone(r.reported)
 	for _, replica := range replicas {
 		delete(gone, replica.Shard)
-		if !proto.Equal(r.told[replica.Shard], replica) {
-			r.told[replica.Shard] = replica
+		if !proto.Equal(r.reported[replica.Shard], replica) {
+			r.reported[replica.Shard] = replica
 			report.Replicas = append(report.Replicas, replica)
 		}
 	}
 	report.Discarded = slices.Sorted(maps.Keys(gone))
 	for _, id := range report.Discarded {
-		delete(r.told, id)
+		delete(r.reported, id)
 	}
 	return report
 }
 
-func (r *reporter) obey(o *pdpb.Orders) {
+func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	signal(r.node.answered)
 	if !r.node.store.AcceptsTerm(o.Term) {
-		r.node.config.Log.Warn("a placement driver that does not lead any more gives orders; they are not obeyed", "term", o.Term)
+		r.node.config.Log.Warn("ignoring instructions from a former leader of the placement driver", "term", o.Term)
 		return
 	}
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)
-		r.node.meet(o.Stores)
+		r.node.setPeerAddresses(o.Stores)
 	}
 	for _, order := range o.Orders {
 		r.node.store.Order(order)

@@ -26,64 +26,63 @@ type shardsServer struct {
 	unsent budget.Budget
 }
 
-// visitors counts the streams of routers, so that a node that stops can wait
-// for them alone.
-type visitors struct {
+// drainer counts the streams of routers, so that a stopping node can wait for them.
+type drainer struct {
 	mu      sync.Mutex
-	present int
+	active  int
 	closed  bool
-	gone    chan struct{} // closed when the last one left a closed house
+	drained chan struct{} // closed when no stream is left after close
 }
 
-func newVisitors() *visitors { return &visitors{gone: make(chan struct{})} }
+func newDrainer() *drainer { return &drainer{drained: make(chan struct{})} }
 
-// enter is false once the house is closed.
-func (v *visitors) enter() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.closed {
+// tryAdd counts a new stream. It returns false after close.
+func (d *drainer) tryAdd() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
 		return false
 	}
-	v.present++
+	d.active++
 	return true
 }
 
-func (v *visitors) leave() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.present--
-	v.settle()
+func (d *drainer) done() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.active--
+	d.signalIfDrained()
 }
 
-// close lets nobody in any more, and waits for those inside until ctx ends.
-func (v *visitors) close(ctx context.Context) {
-	v.mu.Lock()
-	v.closed = true
-	v.settle()
-	v.mu.Unlock()
+// close refuses new streams, and waits for the active ones until ctx ends.
+func (d *drainer) close(ctx context.Context) {
+	d.mu.Lock()
+	d.closed = true
+	d.signalIfDrained()
+	d.mu.Unlock()
 	select {
-	case <-v.gone:
+	case <-d.drained:
 	case <-ctx.Done():
 	}
 }
 
-// settle notes that the house is closed and empty. The lock is held.
-func (v *visitors) settle() {
-	if v.closed && v.present == 0 {
+// signalIfDrained requires mu.
+func (d *drainer) signalIfDrained() {
+	if d.closed && d.active == 0 {
 		select {
-		case <-v.gone:
+		case <-d.drained:
 		default:
-			close(v.gone)
+			close(d.drained)
 		}
 	}
 }
 
 // Serve carries the calls of one router's stream to the store.
 func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
-	if !s.node.visitors.enter() {
+	if !s.node.drainer.tryAdd() {
 		return status.Error(codes.Unavailable, "this store is stopping")
 	}
-	defer s.node.visitors.leave()
+	defer s.node.drainer.done()
 	serving := callstream.Serving{
 		Name: "store", MaxInflight: maxInflightPerStream,
 		Stopping: s.node.stopping, Start: s.start,
@@ -92,27 +91,27 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	return serving.Serve(stream)
 }
 
-// visit is a message of requests: where their answers go, and when it came.
-type visit struct {
-	server  *shardsServer
-	answers *callstream.Answers
-	came    time.Time
+// requestBatch is the context shared by the requests of one message.
+type requestBatch struct {
+	server   *shardsServer
+	answers  *callstream.Answers
+	received time.Time
 }
 
 func (s *shardsServer) start(_ context.Context, calls []*kvpb.Request, answers *callstream.Answers) {
-	v := &visit{server: s, answers: answers, came: time.Now()}
+	b := &requestBatch{server: s, answers: answers, received: time.Now()}
 	requests := make([]store.Request, len(calls))
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
-		requests[i] = store.Request{Call: call, Answer: land, Context: v}
+		requests[i] = store.Request{Call: call, Answer: respond, Context: b}
 		batch[i] = &requests[i]
 	}
 	s.node.store.Submit(batch...)
 }
 
-// land answers a request on the stream that it came from.
-func land(r *store.Request, response *kvpb.Response) {
-	v := r.Context.(*visit)
-	response.TookUs = uint32(min(time.Since(v.came).Microseconds(), math.MaxUint32))
-	v.answers.Land(r.Call.SizeVT(), admit(&v.server.unsent, response))
+// respond answers a request on the stream that it came from.
+func respond(r *store.Request, response *kvpb.Response) {
+	b := r.Context.(*requestBatch)
+	response.TookUs = uint32(min(time.Since(b.received).Microseconds(), math.MaxUint32))
+	b.answers.Land(r.Call.SizeVT(), admit(&b.server.unsent, response))
 }

@@ -9,10 +9,10 @@ import (
 // A node that stops waits for the routers that are being served, lets no other
 // in, and does not wait for ever.
 func TestAStoppingNodeWaitsForItsRouters(t *testing.T) {
-	v := newVisitors()
+	v := newDrainer()
 	for range 2 {
-		if !v.enter() {
-			t.Fatal("an open house refuses")
+		if !v.tryAdd() {
+			t.Fatal("a stream was refused before close")
 		}
 	}
 	closed := make(chan struct{})
@@ -20,24 +20,24 @@ func TestAStoppingNodeWaitsForItsRouters(t *testing.T) {
 		v.close(context.Background())
 		close(closed)
 	}()
-	for deadline := time.Now().Add(10 * time.Second); v.enter(); time.Sleep(time.Millisecond) {
-		v.leave()
+	for deadline := time.Now().Add(10 * time.Second); v.tryAdd(); time.Sleep(time.Millisecond) {
+		v.done()
 		if time.Now().After(deadline) {
-			t.Fatal("a closed house lets people in")
+			t.Fatal("a stream was accepted after close")
 		}
 	}
-	v.leave()
+	v.done()
 	select {
 	case <-closed:
 		t.Fatal("it did not wait for the second")
 	default:
 	}
-	v.leave()
+	v.done()
 	<-closed
 	v.close(context.Background()) // again, and empty
 
-	stuck := newVisitors()
-	stuck.enter()
+	stuck := newDrainer()
+	stuck.tryAdd()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
 	stuck.close(ctx)

@@ -18,7 +18,7 @@ func admit(unsent *budget.Budget, r *kvpb.Response) *kvpb.Response {
 	if unsent.TryAcquire(readBytes(r)) {
 		return r
 	}
-	busy := kvpb.Detail(kvpb.Reason_REASON_BUSY, "routers have not taken %d MiB of answers, this store's maximum", unsent.Max>>20)
+	busy := kvpb.Detail(kvpb.Reason_REASON_BUSY, "routers have not read %d MiB of responses, this store's maximum", unsent.Max>>20)
 	busy.RetryAfterMs = unsentRetryMS
 	return &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: busy}}
 }

@@ -16,9 +16,9 @@ type batch struct {
 	engine   *Engine
 	image    *grocksdb.WriteBatch
 	families map[engine.Space]*family
-	counted  []counted // the writes, for those who read
+	counted  []counted // the cache counters of the written keys
 	last     *family   // of the latest write; most writes go where the one before went
-	err      error     // why the batch cannot be committed: it named no space
+	err      error     // set by a write to an unknown space
 	writes   int
 	bytes    int
 

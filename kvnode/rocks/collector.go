@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Collector returns what an operator wants to know of the store, read anew at
-// each scrape. It may outlive the engine: a closed one yields nothing.
+// Collector returns the RocksDB metrics, read at each scrape. It may outlive the engine: a
+// closed one yields nothing.
 func (e *Engine) Collector() prometheus.Collector {
 	c := &collector{engine: e}
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
@@ -25,22 +25,22 @@ func (e *Engine) Collector() prometheus.Collector {
 	}
 	gauge("write_stopped", "1 while RocksDB has stopped all writes.", whole("rocksdb.is-write-stopped"))
 	gauge("delayed_write_bytes_per_second", "The rate that RocksDB slows writes down to; 0 if it does not.", whole("rocksdb.actual-delayed-write-rate"))
-	gauge("running_flushes", "Flushes at work.", whole("rocksdb.num-running-flushes"))
-	gauge("running_compactions", "Compactions at work.", whole("rocksdb.num-running-compactions"))
+	gauge("running_flushes", "Running flushes.", whole("rocksdb.num-running-flushes"))
+	gauge("running_compactions", "Running compactions.", whole("rocksdb.num-running-compactions"))
 	gauge("background_errors", "Errors of flushes and compactions since the start.", whole("rocksdb.background-errors"))
-	gauge("block_cache_bytes", "Used of the block cache.", e.options.cache.GetUsage)
-	gauge("block_cache_pinned_bytes", "Of the block cache, what readers pin.", e.options.cache.GetPinnedUsage)
-	gauge("hot_bytes", "Memory of values that were read and may be read again.", e.hot.bytes)
+	gauge("block_cache_bytes", "Bytes used in the block cache.", e.options.cache.GetUsage)
+	gauge("block_cache_pinned_bytes", "Bytes of the block cache pinned by readers.", e.options.cache.GetPinnedUsage)
+	gauge("hot_bytes", "Size of the read cache.", e.hot.bytes)
 	gauge("memtable_bytes", "Memtables of all families.", sum("rocksdb.cur-size-all-mem-tables"))
 	gauge("table_bytes", "Table files of all families.", sum("rocksdb.total-sst-files-size"))
 	gauge("keys", "Keys of all replicas on the store, estimated from a sample.", func() uint64 {
 		return e.sum(func(f *family) uint64 { return f.keys.estimate() })
 	})
 	gauge("pending_compaction_bytes", "Estimated bytes that compactions have to rewrite.", sum("rocksdb.estimate-pending-compaction-bytes"))
-	gauge("spaces", "Families taken, of at most max-replicas.", func() uint64 { return uint64(len(e.Spaces()) - 1) })
-	gauge("spare_families", "Families made ahead.", e.spareCount)
+	gauge("spaces", "Column families in use, at most max-replicas.", func() uint64 { return uint64(len(e.Spaces()) - 1) })
+	gauge("spare_families", "Empty column families ready for new replicas.", e.spareCount)
 	c.metrics = append(c.metrics, metric{
-		describe("writes_total", "Writes in the life of the store."), prometheus.CounterValue, e.db.GetLatestSequenceNumber,
+		describe("writes_total", "Writes since the database was created."), prometheus.CounterValue, e.db.GetLatestSequenceNumber,
 	}, metric{
 		describe("tombstone_compactions_total", "Compactions of ranges in which many keys were deleted."), prometheus.CounterValue, e.runsCompacted.Load,
 	})

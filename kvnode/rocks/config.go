@@ -23,7 +23,7 @@ type Config struct {
 	// BlockCacheBytes is the one cache that all families share, index and
 	// filter blocks included; 256 MiB.
 	BlockCacheBytes uint64
-	// HotBytes are for values that are read again and again; 64 MiB.
+	// HotBytes is the size of the read cache; 64 MiB.
 	HotBytes uint64
 	// DBWriteBufferBytes bounds the memtables of all families together; 128 MiB.
 	// Reaching it flushes.

@@ -40,7 +40,7 @@ func TestKilledWriter(t *testing.T) {
 				newest = number
 			}
 		}
-		c.bury()
+		c.wait()
 		committed = survived(t, dir, committed)
 	}
 	t.Logf("%d batches, %d serials in %d lives", committed, newest, *kills)

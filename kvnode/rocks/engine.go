@@ -14,33 +14,33 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Engine is one open store. Locks are taken in the order upkeep, emptying,
-// making, gate, mu.
+// Engine is one open store. Locks are taken in the order upkeep, recycleMu,
+// familiesMu, gate, mu.
 type Engine struct {
 	config  Config
 	options *options
 	db      *grocksdb.DB
 	own     *family // the engine's own records
-	mark    *mark
+	mark    *syncMark
 	hot     *hot
-	// regressed says what Open found missing of what was synced.
+	// regressed is set if Open found that synced data is missing.
 	regressed error
 	gap       string // see LogGap
 
-	upkeep   sync.RWMutex // shared by the loops of upkeep.go while they hold a family
-	emptying sync.Mutex   // held by who empties a family, which takes its time
-	making   sync.Mutex   // one maker or dropper of families at a time
-	gate     sync.RWMutex // see the package comment
+	upkeep     sync.RWMutex // shared by the loops of upkeep.go while they hold a family
+	recycleMu  sync.Mutex   // held while a family is emptied, which is slow
+	familiesMu sync.Mutex   // serializes changes to the set of families
+	gate       sync.RWMutex // see the package comment
 
-	mu     sync.RWMutex // never held while RocksDB is called
-	spaces map[engine.Space]*family
-	spares []*family // empty ones, to be given away
-	limbo  []*family // of dropped spaces, in the order of the drops
-	closed bool      // set under upkeep, gate and mu
+	mu          sync.RWMutex // never held while RocksDB is called
+	spaces      map[engine.Space]*family
+	spares      []*family // empty, ready for CreateSpace
+	pendingDrop []*family // of dropped spaces, in the order of the drops
+	closed      bool      // set under upkeep, gate and mu
 
-	emptied *family // the one in limbo that is being emptied; under making
+	emptied *family // the pending drop being emptied; under familiesMu
 
-	serial uint32 // the greatest number that a family or a space has; under making
+	serial uint32 // the highest number of a family or space; under familiesMu
 
 	closing chan struct{} // ends the loops
 	loop    sync.WaitGroup
@@ -106,8 +106,8 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 	}
 	switch {
 	case writes.Len() > 0:
-		e.hot.writing(writes.counted)
-		defer e.hot.written(writes.counted)
+		e.hot.beginWrite(writes.counted)
+		defer e.hot.endWrite(writes.counted)
 		if err := e.write(writes.image, sync); err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (e *Engine) Sync() error {
 		return err
 	}
 	if err := e.mark.note(covered); err != nil {
-		return e.fail("note what was synced", err)
+		return e.fail("write the sync mark", err)
 	}
 	return nil
 }
@@ -169,10 +169,10 @@ func (e *Engine) Close() error {
 func (e *Engine) close() error {
 	resume := e.pauseUpkeep()
 	defer resume()
-	e.emptying.Lock()
-	defer e.emptying.Unlock()
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.recycleMu.Lock()
+	defer e.recycleMu.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.gate.Lock()
 	defer e.gate.Unlock()
 	e.mu.Lock()
@@ -185,12 +185,12 @@ func (e *Engine) close() error {
 	}
 	e.closed = true
 	for _, f := range e.spaces {
-		f.letGo()
+		f.unref()
 	}
-	for _, f := range slices.Concat(e.spares, e.limbo) {
-		f.letGo()
+	for _, f := range slices.Concat(e.spares, e.pendingDrop) {
+		f.unref()
 	}
-	e.own.letGo()
+	e.own.unref()
 	e.db.Close()
 	if e.mark != nil {
 		e.mark.close()

@@ -20,7 +20,7 @@ var (
 	ErrDenied      = errors.New("rocks: no permission")
 )
 
-// openError wraps why RocksDB did not open dir. RocksDB says it in words only.
+// openError classifies a failure to open dir. RocksDB's C API returns only text.
 func openError(dir string, err error) error {
 	says := func(words ...string) bool { return contains(err, words...) }
 	switch {
@@ -44,7 +44,7 @@ func damaged(dir string, cause error) error {
 	return fmt.Errorf("%w: %s: keep a copy for inspection, empty it, and let the node join as a new store: %w", ErrDamaged, dir, cause)
 }
 
-// faultOf wraps what RocksDB says of a read or a write.
+// faultOf classifies the error of a read or write.
 func faultOf(doing string, err error) error {
 	switch {
 	case contains(err, "No space left on device"):

@@ -10,15 +10,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// family is a column family, counted. Pinned, it is the View of its space:
-// holders share it, and reading needs no lock.
+// family is a reference-counted column family and the View of its space. Reads need no lock.
 type family struct {
 	engine  *Engine
 	number  uint32       // in its name
 	space   engine.Space // that it holds; Local for a spare, too
 	handle  *grocksdb.ColumnFamilyHandle
-	holders atomic.Int64 // the engine counts as one until it lets go
-	dropped atomic.Bool  // its space was; the family stays while a batch holds it
+	refs    atomic.Int64 // includes the engine's own reference
+	dropped atomic.Bool  // its space was dropped; a batch may still hold the family
 
 	keys       keyCount
 	tombstones tombstones
@@ -28,26 +27,26 @@ var _ engine.View = (*family)(nil)
 
 func newFamily(e *Engine, number uint32, h *grocksdb.ColumnFamilyHandle) *family {
 	f := &family{engine: e, number: number, handle: h}
-	f.holders.Store(1)
+	f.refs.Store(1)
 	return f
 }
 
 func (f *family) Space() engine.Space { return f.space }
 
 func (f *family) Retain() {
-	invariant.True(f.holders.Add(1) > 1, "rocks: view of space %d retained after its last release", f.space)
+	invariant.True(f.refs.Add(1) > 1, "rocks: view of space %d retained after its last release", f.space)
 	f.engine.held.Add(1)
 }
 
 func (f *family) Release() {
-	f.letGo()
+	f.unref()
 	invariant.True(f.engine.held.Add(-1) >= 0, "rocks: more releases than holders")
 }
 
-// letGo gives up one hold; the last destroys the handle, and RocksDB then
-// deletes the files of a dropped family.
-func (f *family) letGo() {
-	left := f.holders.Add(-1)
+// unref drops one reference. The last one destroys the handle, and RocksDB then deletes the
+// files of a dropped family.
+func (f *family) unref() {
+	left := f.refs.Add(-1)
 	invariant.True(left >= 0, "rocks: view of space %d released more often than held", f.space)
 	if left == 0 {
 		f.handle.Destroy()
@@ -72,8 +71,8 @@ func (f *family) Iterate(lower, upper []byte) (engine.Iterator, error) {
 
 func (f *family) Export() (engine.Iterator, error) { return newExport(f), nil }
 
-// idle says whether nobody but the engine holds the family.
-func (f *family) idle() bool { return f.holders.Load() == 1 }
+// idle reports whether only the engine holds the family.
+func (f *family) idle() bool { return f.refs.Load() == 1 }
 
 // holdsKeys says whether there is any key.
 func (f *family) holdsKeys() (bool, error) {

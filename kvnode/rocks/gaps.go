@@ -12,7 +12,7 @@ import (
 )
 
 // trimLogs makes RocksDB's recovery end at the first gap of its write-ahead logs
-// (RECOVERY R39a). It runs before the database is opened, and describes the gap
+// (R39a). It runs before the database is opened, and describes the gap
 // if there was one.
 //
 // A gap in unsynced commits is an ordinary power cut: the Raft log or the group
@@ -67,7 +67,7 @@ func lockDatabase(dir string) (*os.File, error) {
 // recordLoss persists that synced commits are missing, before trimming removes
 // the evidence.
 func recordLoss(dir string, prefix wal.Prefix) error {
-	m, err := openMark(dir)
+	m, err := openSyncMark(dir)
 	if err != nil {
 		return err
 	}

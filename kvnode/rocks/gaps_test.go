@@ -194,7 +194,7 @@ func TestTheLogsOfARunningStoreAreNotTrimmed(t *testing.T) {
 	if word, _, ok := c.said(t); !ok || word != "open" {
 		t.Fatalf("the holder did not open the store: %q", word)
 	}
-	defer c.bury()
+	defer c.wait()
 	defer c.kill()
 	path := filepath.Join(dir, "001000.log")
 	noError(t, os.WriteFile(path, make([]byte, 100), 0o600))

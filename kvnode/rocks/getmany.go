@@ -33,7 +33,7 @@ type reading struct {
 func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool)) error {
 	e, space := r.family.engine, r.family.space
 	r.name = appendName(r.name[:0], space, key)
-	cached, ok, count := e.hot.look(r.value[:0], r.name, e.hot.counter(space, key))
+	cached, ok, count := e.hot.lookup(r.value[:0], r.name, e.hot.counter(space, key))
 	if r.value = cached; ok {
 		found(i, cached[countBytes:], true)
 		return nil
@@ -50,7 +50,7 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	value := pinned.Data()
 	if len(value) < largeBytes {
 		r.value = appendCounted(r.value[:0], count, value)
-		e.hot.keep(r.name, r.value, count)
+		e.hot.insert(r.name, r.value, count)
 	}
 	found(i, value, true)
 	return nil

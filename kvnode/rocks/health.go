@@ -10,10 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Stalled says whether RocksDB has stopped writes, and to how many bytes a
-// second it holds them if it slows them down; 0 means no limit. A commit during
-// a stop waits, so ask before a write enters the log. Who asks never waits: a
-// store does so at every tick.
+// Stalled reports whether RocksDB has stopped writes, and the rate in bytes per second to
+// which it throttles them; 0 means no limit. A commit blocks during a stop, so check before
+// proposing a write. Stalled never blocks: the store calls it at every tick.
 func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	if !e.gate.TryRLock() {
 		return true, 0 // a family is about to be removed, and writes wait for that
@@ -25,19 +24,6 @@ func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	delayedRate = e.property("rocksdb.actual-delayed-write-rate")
 	e.delayed.Store(delayedRate > 0)
 	return e.property("rocksdb.is-write-stopped") > 0, delayedRate
-}
-
-// LatestSequence counts the writes that the store has seen in its life. Noted
-// before a Sync and compared after Open, it tells whether something synced was
-// lost: RocksDB opens without an error after damage to its log. Zero once
-// closed.
-func (e *Engine) LatestSequence() uint64 {
-	e.gate.RLock()
-	defer e.gate.RUnlock()
-	if e.closed {
-		return 0
-	}
-	return e.db.GetLatestSequenceNumber()
 }
 
 // Size estimates what the space holds.

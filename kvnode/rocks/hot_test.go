@@ -14,7 +14,7 @@ func TestWhatMayBeOlderThanAWriteIsNotHot(t *testing.T) {
 		hot   bool
 		story func(write, written, read, keep func())
 	}{
-		{"nobody writes", true, func(_, _, read, keep func()) { read(); keep() }},
+		{"no write", true, func(_, _, read, keep func()) { read(); keep() }},
 		{"a write begins after the read", false, func(write, written, read, keep func()) { read(); write(); keep(); written() }},
 		{"a write is under way all the time", false, func(write, _, read, keep func()) { write(); read(); keep() }},
 		{"a write comes and goes before the value is kept", false, func(write, written, read, keep func()) { read(); write(); written(); keep() }},
@@ -28,11 +28,11 @@ func TestWhatMayBeOlderThanAWriteIsNotHot(t *testing.T) {
 			name, key := []byte("name"), []counted{7}
 			var count uint64
 			c.story(
-				func() { h.writing(key) }, func() { h.written(key) },
-				func() { _, _, count = h.look(nil, name, key[0]) },
-				func() { h.keep(name, appendCounted(nil, count, []byte("value")), count) },
+				func() { h.beginWrite(key) }, func() { h.endWrite(key) },
+				func() { _, _, count = h.lookup(nil, name, key[0]) },
+				func() { h.insert(name, appendCounted(nil, count, []byte("value")), count) },
 			)
-			value, ok, _ := h.look([]byte("before"), name, key[0])
+			value, ok, _ := h.lookup([]byte("before"), name, key[0])
 			if ok != c.hot || ok && string(value[len("before")+countBytes:]) != "value" || !ok && string(value) != "before" {
 				t.Errorf("hot: %v, %q", ok, value)
 			}
@@ -59,7 +59,7 @@ func TestValuesOfUpTo64KiBAreHot(t *testing.T) {
 	if err := v.GetMany([][]byte{key}, func(int, []byte, bool) {}); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok, _ := e.hot.look(nil, appendName(nil, engine.Local, key), e.hot.counter(engine.Local, key)); !ok {
+	if _, ok, _ := e.hot.lookup(nil, appendName(nil, engine.Local, key), e.hot.counter(engine.Local, key)); !ok {
 		t.Errorf("a value of %d bytes is read again", len(value))
 	}
 }

@@ -14,15 +14,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// stagedName is the directory, within the store's, of tables that no family
-// has taken in. It lies on the same file system, so taking one in moves it.
+// stagedName is the subdirectory for table files that await ingestion. It is on the database's
+// file system, so ingestion moves them without copying.
 const stagedName = "staged"
 
 // importedTableBytes is where an import begins a new table file.
 const importedTableBytes = 32 << 20
 
-// importer writes sorted tables beside the store. A family takes them in whole
-// or not at all.
+// importer writes sorted table files, which a family ingests atomically.
 type importer struct {
 	engine *Engine
 	dir    string
@@ -35,7 +34,7 @@ type importer struct {
 	done   bool
 }
 
-// Import begins a space that is made whole.
+// Import starts to build a new space from sorted keys.
 func (e *Engine) Import() (engine.Importer, error) {
 	e.gate.RLock()
 	defer e.gate.RUnlock()
@@ -51,8 +50,8 @@ func (e *Engine) Import() (engine.Importer, error) {
 
 func (e *Engine) staged() string { return filepath.Join(e.config.Dir, stagedName) }
 
-// sweep removes what imports of earlier runs left behind.
-func (e *Engine) sweep() error {
+// removeStaged removes what imports of earlier runs left behind.
+func (e *Engine) removeStaged() error {
 	if err := os.RemoveAll(e.staged()); err != nil {
 		return fmt.Errorf("rocks: remove what former imports left: %w", err)
 	}
@@ -104,9 +103,8 @@ func (i *importer) end() error {
 	return nil
 }
 
-// Finish gives a family all tables at once: RocksDB syncs them and their
-// directory, then its manifest. A crash before leaves an empty family that
-// nobody names.
+// Finish ingests all tables at once: RocksDB syncs them and their directory, then its
+// manifest. An earlier crash leaves an empty, unreferenced family.
 func (i *importer) Finish() (engine.Space, error) {
 	invariant.True(!i.done, "rocks: an importer finished after its end")
 	defer i.Abort()
@@ -135,14 +133,13 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	defer o.Destroy()
 	o.SetMoveFiles(true)
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {
-		return faultOf("take in an import", err)
+		return faultOf("ingest an import", err)
 	}
 	f.keys.reset(keys, nil)
 	return nil
 }
 
-// Abort removes what is left of the staged tables. What it cannot remove the
-// next start does.
+// Abort removes the staged tables. If that fails, the next start removes them.
 func (i *importer) Abort() {
 	if i.done {
 		return

@@ -77,17 +77,17 @@ func (it *iterator) pin(key []byte) []byte {
 
 func (it *iterator) First() bool {
 	it.walk.SeekToFirst()
-	return it.land()
+	return it.updateValid()
 }
 
 func (it *iterator) Last() bool {
 	it.walk.SeekToLast()
-	return it.land()
+	return it.updateValid()
 }
 
 func (it *iterator) SeekGE(key []byte) bool {
 	it.walk.Seek(key)
-	return it.land()
+	return it.updateValid()
 }
 
 func (it *iterator) SeekLT(key []byte) bool {
@@ -95,7 +95,7 @@ func (it *iterator) SeekLT(key []byte) bool {
 		return it.Last()
 	}
 	it.walk.SeekForPrev(key)
-	if it.land() && bytes.Equal(it.Key(), key) {
+	if it.updateValid() && bytes.Equal(it.Key(), key) {
 		return it.Prev()
 	}
 	return it.valid
@@ -106,7 +106,7 @@ func (it *iterator) Next() bool {
 		return false // RocksDB would abort
 	}
 	it.walk.Next()
-	return it.land()
+	return it.updateValid()
 }
 
 func (it *iterator) Prev() bool {
@@ -114,11 +114,11 @@ func (it *iterator) Prev() bool {
 		return false
 	}
 	it.walk.Prev()
-	return it.land()
+	return it.updateValid()
 }
 
-// land ends a move.
-func (it *iterator) land() bool {
+// updateValid must follow every seek and step.
+func (it *iterator) updateValid() bool {
 	it.valid = !it.empty && it.walk.Valid()
 	return it.valid
 }

@@ -162,5 +162,5 @@ func (c *child) said(t *testing.T) (word string, number int, ok bool) {
 // kill kills the child with SIGKILL. What it said before can still be read.
 func (c *child) kill() { _ = c.cmd.Process.Kill() }
 
-// bury waits for the end of the child, after all was read.
-func (c *child) bury() { _ = c.cmd.Wait() }
+// wait waits for the end of the child, after all was read.
+func (c *child) wait() { _ = c.cmd.Wait() }

@@ -15,25 +15,23 @@ import (
 	"github.com/miruvor/miruvor/internal/durable"
 )
 
-// After damage to its log RocksDB opens without an error and with less than was
-// synced (RECOVERY R39). So after each Sync the sequence number that it covered
-// is noted in a file beside the store, and compared at the next Open.
+// After damage to its WAL, RocksDB can open without an error although synced data is missing
+// (R39). So each Sync records the sequence number that it covered in a file beside the
+// database, and Open compares it.
 
-// mark is that file: two slots that take turns, so that a torn write leaves the
-// other.
-type mark struct {
-	mu    sync.Mutex // held by who writes it
-	file  *os.File
-	turn  uint64 // of the newest slot
-	noted uint64 // the sequence number in it
+// syncMark is that file. Writes alternate between two slots, so one survives a torn write.
+type syncMark struct {
+	mu      sync.Mutex // serializes writes
+	file    *os.File
+	version uint64 // of the newest slot
+	noted   uint64 // the sequence number in it
 }
 
 // lostInGap is noted in place of a sequence number when a gap in the logs has
 // taken synced commits. No database reaches it, so every Open reports the loss.
 const lostInGap = math.MaxUint64
 
-// A slot is turn, sequence number and checksum. The two lie in different
-// sectors.
+// A slot holds version, sequence number and checksum. The slots are in different sectors.
 const (
 	slotBytes  = 20
 	slotStride = 4096
@@ -41,56 +39,56 @@ const (
 
 func markPath(dir string) string { return dir + ".synced" }
 
-// openMark opens the mark of the store in dir, or makes one that notes nothing.
-func openMark(dir string) (*mark, error) {
+// openSyncMark opens the mark of the store in dir, or makes one that notes nothing.
+func openSyncMark(dir string) (*syncMark, error) {
 	f, err := os.OpenFile(markPath(dir), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("rocks: open the note of what was synced: %w", err)
+		return nil, fmt.Errorf("rocks: open the sync mark: %w", err)
 	}
 	if err := durable.SyncDir(filepath.Dir(f.Name())); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("rocks: persist the name of %s: %w", f.Name(), err)
 	}
-	m := &mark{file: f}
+	m := &syncMark{file: f}
 	for i := range int64(2) {
 		var slot [slotBytes]byte
 		if n, _ := f.ReadAt(slot[:], i*slotStride); n < slotBytes {
 			continue // not written yet, or torn
 		}
 		turn, sequence := binary.LittleEndian.Uint64(slot[:]), binary.LittleEndian.Uint64(slot[8:])
-		if binary.LittleEndian.Uint32(slot[16:]) == crc32.ChecksumIEEE(slot[:16]) && turn > m.turn {
-			m.turn, m.noted = turn, sequence
+		if binary.LittleEndian.Uint32(slot[16:]) == crc32.ChecksumIEEE(slot[:16]) && turn > m.version {
+			m.version, m.noted = turn, sequence
 		}
 	}
 	return m, nil
 }
 
 // note writes down that all up to the sequence number is synced.
-func (m *mark) note(sequence uint64) error {
+func (m *syncMark) note(sequence uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if sequence == m.noted {
 		return nil
 	}
 	var slot [slotBytes]byte
-	binary.LittleEndian.PutUint64(slot[:], m.turn+1)
+	binary.LittleEndian.PutUint64(slot[:], m.version+1)
 	binary.LittleEndian.PutUint64(slot[8:], sequence)
 	binary.LittleEndian.PutUint32(slot[16:], crc32.ChecksumIEEE(slot[:16]))
-	if _, err := m.file.WriteAt(slot[:], int64((m.turn+1)%2)*slotStride); err != nil {
+	if _, err := m.file.WriteAt(slot[:], int64((m.version+1)%2)*slotStride); err != nil {
 		return err
 	}
 	if err := unix.Fdatasync(int(m.file.Fd())); err != nil {
 		return err
 	}
-	m.turn, m.noted = m.turn+1, sequence
+	m.version, m.noted = m.version+1, sequence
 	return nil
 }
 
-func (m *mark) close() { _ = m.file.Close() }
+func (m *syncMark) close() { _ = m.file.Close() }
 
-// checkMark compares what the store has with what was noted.
-func (e *Engine) checkMark() error {
-	m, err := openMark(e.config.Dir)
+// checkSyncMark compares what the store has with what was noted.
+func (e *Engine) checkSyncMark() error {
+	m, err := openSyncMark(e.config.Dir)
 	if err != nil {
 		return err
 	}
@@ -107,9 +105,8 @@ func (e *Engine) checkMark() error {
 // ErrRegressed is in what Regressed returns.
 var ErrRegressed = errors.New("rocks: the store has lost what was synced")
 
-// Regressed says what the store lost of what was synced, nil if it lost
-// nothing, or nothing that Sync had covered. Until the next Sync every Open says
-// so again.
+// Regressed returns an error if data that a Sync had covered is missing. Every Open reports
+// the loss again until the next Sync.
 func (e *Engine) Regressed() error {
 	if e.regressed == nil {
 		return nil

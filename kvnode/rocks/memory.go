@@ -6,15 +6,14 @@ import (
 	"strings"
 )
 
-// Environment says, as name=value, how the C library shall give RocksDB its
-// memory. It must be set before the process begins.
+// Environment returns the malloc settings for RocksDB, as name=value. They must be set before
+// the process starts, and cost 10 to 20 % more memory.
 //
-// A memtable is a skip list that each write walks from end to end, over as much
-// memory as all of them together take: in huge pages the processor finds its way
-// with less. And they come and go; memory that the library keeps in between need
-// not be touched for the first time again. It can keep it only in few arenas.
+// Each write searches a memtable's skip list, which is spread over much memory: huge pages
+// reduce TLB misses. Memtables are allocated and freed often: retaining freed memory avoids
+// page faults, and works only with few arenas.
 func Environment() []string {
-	const kept = 32 << 20 // the most that the library takes for the size of a block
+	const kept = 32 << 20 // glibc's maximum for mmap_threshold
 	return []string{"GLIBC_TUNABLES=" + strings.Join([]string{
 		"glibc.malloc.hugetlb=1", // asks for transparent huge pages
 		fmt.Sprintf("glibc.malloc.mmap_threshold=%d", kept),

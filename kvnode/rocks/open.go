@@ -28,25 +28,25 @@ const (
 	formatKey   = "format"
 	format      = 2
 	serialKey   = "serial" // the number of the newest space
-	takenPrefix = "taken/" // + the name of a family that CreateSpace gave away: its mark
+	takenPrefix = "taken/" // + the name of a family in use: its mark
 )
 
 // Open opens the store in c.Dir, and makes it if there is none. Its errors name
 // the directory, the cause and the remedy.
 func Open(c Config) (*Engine, error) {
-	e, err := openUntended(c)
+	e, err := openWithoutLoops(c)
 	if err != nil {
 		return nil, err
 	}
 	e.startUpkeep()
 	if e.regressed == nil {
-		e.loop.Go(e.tend)
+		e.loop.Go(e.gcLoop)
 	} // else what seems dropped may hold a space whose mark was lost
 	return e, nil
 }
 
-// openUntended opens a store whose families nobody tends.
-func openUntended(c Config) (*Engine, error) {
+// openWithoutLoops opens a store and starts no background loop.
+func openWithoutLoops(c Config) (*Engine, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("rocks: %w", err)
@@ -57,7 +57,7 @@ func openUntended(c Config) (*Engine, error) {
 	if err := checkRoom(c); err != nil {
 		return nil, err
 	}
-	names, err := list(c.Dir)
+	names, err := listFamilies(c.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -79,12 +79,12 @@ func openUntended(c Config) (*Engine, error) {
 	return e, nil
 }
 
-// list returns the names of the families in the store, the two fixed ones
+// listFamilies returns the names of the families in the store, the two fixed ones
 // first, even if they are yet to be made.
-func list(dir string) ([]string, error) {
+func listFamilies(dir string) ([]string, error) {
 	names := []string{localName, ownName}
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
-		return names, empty(dir)
+		return names, checkEmptyDir(dir)
 	}
 	o := grocksdb.NewDefaultOptions()
 	defer o.Destroy()
@@ -96,7 +96,7 @@ func list(dir string) ([]string, error) {
 		if slices.Contains(names, name) {
 			continue
 		}
-		if _, ok := serial(name); !ok {
+		if _, ok := parseFamilyName(name); !ok {
 			return nil, fmt.Errorf("%w: %s holds a column family %q, unknown to format %d: run the version that wrote it", ErrNewerFormat, dir, name, format)
 		}
 		names = append(names, name)
@@ -107,9 +107,9 @@ func list(dir string) ([]string, error) {
 	return names, nil
 }
 
-// empty refuses a directory that has lost its CURRENT file: RocksDB would make
+// checkEmptyDir refuses a directory that has lost its CURRENT file: RocksDB would make
 // a new store over the remains of the old.
-func empty(dir string) error {
+func checkEmptyDir(dir string) error {
 	for _, remains := range []string{"*.sst", "*.log"} {
 		found, err := filepath.Glob(filepath.Join(dir, remains))
 		if err != nil {
@@ -134,7 +134,7 @@ func (e *Engine) open(names []string) error {
 	e.spaces[engine.Local] = newFamily(e, 0, handles[0])
 	e.own = newFamily(e, 0, handles[1])
 	for i, name := range names[2:] {
-		number, _ := serial(name)
+		number, _ := parseFamilyName(name)
 		e.spares = append(e.spares, newFamily(e, number, handles[i+2]))
 		e.serial = max(e.serial, number)
 	}
@@ -144,10 +144,10 @@ func (e *Engine) open(names []string) error {
 
 // start reads the engine's own records and makes the spares that are missing.
 func (e *Engine) start() error {
-	if err := e.checkMark(); err != nil {
+	if err := e.checkSyncMark(); err != nil {
 		return err
 	}
-	if err := e.sweep(); err != nil {
+	if err := e.removeStaged(); err != nil {
 		return err
 	}
 	if err := e.checkFormat(); err != nil {
@@ -156,7 +156,7 @@ func (e *Engine) start() error {
 	if err := e.purgeRangeDeletions(); err != nil {
 		return err
 	}
-	if err := e.sort(); err != nil {
+	if err := e.classifyFamilies(); err != nil {
 		return err
 	}
 	e.beginCensus()
@@ -188,8 +188,8 @@ func (e *Engine) checkFormat() error {
 	return nil
 }
 
-// writeFormat signs a new store, before the first family is made. It is flushed
-// out of the log, so its absence from a store in use is damage for certain.
+// writeFormat records the format before the first family is created. It flushes the record to
+// a table file, so its absence from a used store proves damage.
 func (e *Engine) writeFormat() error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, []byte(formatKey), strconv.AppendInt(nil, format, 10)); err != nil {
 		return e.fail("write the format", err)
@@ -202,9 +202,9 @@ func (e *Engine) writeFormat() error {
 	return nil
 }
 
-// sort tells the families that are taken, or were dropped, from the spares, and
-// forgets marks of families that are gone.
-func (e *Engine) sort() error {
+// classifyFamilies sorts the families into spaces, pending drops and spares, and deletes the
+// marks of families that no longer exist.
+func (e *Engine) classifyFamilies() error {
 	marks, err := e.marks()
 	if err != nil {
 		return err
@@ -226,7 +226,7 @@ func (e *Engine) sort() error {
 			e.spaces[f.space] = f
 		case marked:
 			f.dropped.Store(true)
-			e.limbo = append(e.limbo, f)
+			e.pendingDrop = append(e.pendingDrop, f)
 		default:
 			spares = append(spares, f)
 		}
@@ -255,7 +255,7 @@ func (e *Engine) marks() (map[uint32]familyMark, error) {
 	defer it.Close()
 	marks := map[uint32]familyMark{}
 	for ok := it.First(); ok; ok = it.Next() {
-		number, ok := serial(strings.TrimPrefix(string(it.Key()), takenPrefix))
+		number, ok := parseFamilyName(strings.TrimPrefix(string(it.Key()), takenPrefix))
 		mark, err := readMark(number, string(it.Value()))
 		if !ok || err != nil {
 			return nil, damaged(e.config.Dir, fmt.Errorf("record %q: %q", it.Key(), it.Value()))
@@ -293,8 +293,8 @@ func name(number uint32) string { return namePrefix + strconv.FormatUint(uint64(
 
 func markOf(number uint32) []byte { return []byte(takenPrefix + name(number)) }
 
-// serial reads the number off the name of a family.
-func serial(name string) (uint32, bool) {
+// parseFamilyName reads the number off the name of a family.
+func parseFamilyName(name string) (uint32, bool) {
 	digits, ok := strings.CutPrefix(name, namePrefix)
 	n, err := strconv.ParseUint(digits, 10, 32)
 	return uint32(n), ok && err == nil && n > 0

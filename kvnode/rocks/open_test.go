@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-func TestASecondProcessIsTurnedAway(t *testing.T) {
+func TestASecondProcessCannotOpenTheDatabase(t *testing.T) {
 	dir := t.TempDir()
 	c := start(t, holder, dir)
 	if word, _, ok := c.said(t); !ok || word != "open" {
@@ -30,11 +30,11 @@ func TestASecondProcessIsTurnedAway(t *testing.T) {
 		}
 	}
 	c.kill()
-	c.bury()
+	c.wait()
 	closeEngine(t, open(t, small(dir)))
 }
 
-func TestASecondOpenInTheProcessIsTurnedAway(t *testing.T) {
+func TestASecondOpenInTheProcessFails(t *testing.T) {
 	dir := t.TempDir()
 	e := open(t, small(dir))
 	defer closeEngine(t, e)

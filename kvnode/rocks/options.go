@@ -28,8 +28,8 @@ func newOptions(c Config) *options {
 	return o
 }
 
-// durability: every commit is in the page cache on return, so it outlives the
-// process, and what a machine crash leaves is a prefix of the commits.
+// durability: every commit is in the page cache on return, so it survives a process crash.
+// After a machine crash, trimLogs and RocksDB recover a prefix of the commits.
 func (o *options) durability(c Config) {
 	o.db.SetCreateIfMissing(true)
 	o.db.SetCreateIfMissingColumnFamilies(true)
@@ -47,8 +47,7 @@ func (o *options) families(c Config) {
 	o.db.SetTargetFileSizeBase(32 << 20)
 
 	o.tables.SetBlockCache(o.cache)
-	// Index and filters count against the cache, or hundreds of families would
-	// hold memory that nobody set a bound for.
+	// Index and filters count against the cache, or their memory would be unbounded.
 	o.tables.SetCacheIndexAndFilterBlocks(true)
 	o.tables.SetCacheIndexAndFilterBlocksWithHighPriority(true)
 	o.tables.SetPinL0FilterAndIndexBlocksInCache(true)

@@ -10,20 +10,20 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace gives a spare family away, by a synced mark. It makes one first
-// if there is none to spare, and that blocks all writes of the store.
+// CreateSpace assigns a spare family to a new space, by a synced mark. Without a spare it
+// creates a family, which blocks all writes of the store.
 func (e *Engine) CreateSpace() (engine.Space, error) { return e.createSpace(e.config.MaxFamilies) }
 
-// createSpace does so unless there are as many as most.
+// createSpace is CreateSpace with the given limit on the number of spaces.
 func (e *Engine) createSpace(most int) (engine.Space, error) {
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	if err := e.writable(); err != nil {
 		return 0, err
 	}
-	if e.taken() >= most {
+	if e.spaceCount() >= most {
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
@@ -32,7 +32,7 @@ func (e *Engine) createSpace(most int) (engine.Space, error) {
 		}
 	}
 	f := e.spares[0]
-	f.space = engine.Space(e.next())
+	f.space = engine.Space(e.nextSerial())
 	if err := e.markTaken(f); err != nil {
 		return 0, err
 	}
@@ -43,8 +43,7 @@ func (e *Engine) createSpace(most int) (engine.Space, error) {
 	return f.space, nil
 }
 
-// markTaken notes which space a family holds, and with it that its number is
-// taken for good.
+// markTaken persists which space a family holds, and that the space's number is used.
 func (e *Engine) markTaken(f *family) error {
 	space := strconv.AppendUint(nil, uint64(f.space), 10)
 	b := grocksdb.NewWriteBatch()
@@ -61,15 +60,15 @@ func (e *Engine) markTaken(f *family) error {
 // there. It returns how many it made. Each blocks all writes of the store for
 // milliseconds.
 func (e *Engine) Refill(most int) (int, error) {
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	if err := e.writable(); err != nil {
 		return 0, err
 	}
 	made := 0
-	for ; made < most && len(e.spares) < e.wanted(); made++ {
+	for ; made < most && len(e.spares) < e.targetSpares(); made++ {
 		if err := e.makeSpare(); err != nil {
 			return made, err
 		}
@@ -82,34 +81,35 @@ func (e *Engine) makeSpare() error {
 	if err := e.needManifestRoom(); err != nil {
 		return err
 	}
-	number := e.next()
+	number := e.nextSerial()
 	h, err := e.db.CreateColumnFamily(e.options.db, name(number))
 	if err != nil {
 		return e.fail("make "+name(number), err)
 	}
-	e.spare(newFamily(e, number, h))
+	e.addSpare(newFamily(e, number, h))
 	return nil
 }
 
-func (e *Engine) spare(f *family) {
+func (e *Engine) addSpare(f *family) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.spares = append(e.spares, f)
 }
 
-// What follows reads the families without mu: only holders of making, as the
-// callers are, change them.
+// The functions below need no mu: their callers hold familiesMu, as all writers do.
 
-// next returns a number that no family and no space has had. A family's is
+// nextSerial returns a number that no family and no space has had. A family's is
 // remembered by its name, a space's by its mark.
-func (e *Engine) next() uint32 {
+func (e *Engine) nextSerial() uint32 {
 	e.serial++
 	invariant.True(e.serial != 0, "rocks: out of serial numbers")
 	return e.serial
 }
 
-// taken counts the spaces beside Local.
-func (e *Engine) taken() int { return len(e.spaces) - 1 }
+// spaceCount counts the spaces beside Local.
+func (e *Engine) spaceCount() int { return len(e.spaces) - 1 }
 
-// wanted is how many spares there should be.
-func (e *Engine) wanted() int { return min(e.config.SpareFamilies, e.config.MaxFamilies-e.taken()) }
+// targetSpares is how many spares there should be.
+func (e *Engine) targetSpares() int {
+	return min(e.config.SpareFamilies, e.config.MaxFamilies-e.spaceCount())
+}

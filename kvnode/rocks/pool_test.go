@@ -193,7 +193,7 @@ func TestAFaultEndsWriting(t *testing.T) {
 // opened returns a store whose families the test alone tends.
 func opened(t *testing.T, c Config) *Engine {
 	t.Helper()
-	e, err := openUntended(c)
+	e, err := openWithoutLoops(c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 //
 // Only emptying a family writes one. Earlier releases reuse a family whose
 // emptying was interrupted, and such a release may have run since the last
-// start, so each start asks the table files. It runs before sort, while all
+// start, so each start asks the table files. It runs before classifyFamilies, while all
 // families of shards are listed as spares. The memtables are empty then:
 // RocksDB flushes what it recovers from its log.
 func (e *Engine) purgeRangeDeletions() error {

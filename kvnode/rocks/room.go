@@ -6,10 +6,9 @@ import (
 	"github.com/miruvor/miruvor/internal/diskspace"
 )
 
-// checkRoom refuses a disk that cannot take what an open may write: all that
-// the write-ahead log holds goes into tables. RocksDB, as Debian builds it,
-// aborts the process in an assertion when the first write after an open fails,
-// and nobody would read in that what to do.
+// checkRoom refuses a disk without room to flush the write-ahead log, as an open does.
+// Debian's RocksDB aborts in an assertion if the first write after an open fails, with a
+// message that names no remedy.
 func checkRoom(c Config) error {
 	space, err := diskspace.Of(c.Dir)
 	if err != nil {

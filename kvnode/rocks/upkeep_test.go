@@ -36,8 +36,8 @@ func TestAFullDiskPostponesCompactionsAndChangesOfFamilies(t *testing.T) {
 	if _, err := e.CreateSpace(); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("creating a family: %v, want ErrDiskFull", err)
 	}
-	if check(t, e.relieve()); len(e.limbo) != 1 || len(e.spares) != 0 {
-		t.Errorf("%d families in limbo and %d spares, want 1 and 0", len(e.limbo), len(e.spares))
+	if check(t, e.refillOrRemove()); len(e.pendingDrop) != 1 || len(e.spares) != 0 {
+		t.Errorf("%d pending drops and %d spares, want 1 and 0", len(e.pendingDrop), len(e.spares))
 	}
 	e.config = usual
 	created(t, e)
@@ -67,7 +67,7 @@ func dataConfig(t testing.TB) Config {
 
 // withSpace returns an engine whose loops do not run, and its one space.
 func withSpace(t testing.TB) (*Engine, *family) {
-	e, err := openUntended(dataConfig(t))
+	e, err := openWithoutLoops(dataConfig(t))
 	check(t, err)
 	t.Cleanup(func() { check(t, e.Close()) })
 	s, err := e.CreateSpace()

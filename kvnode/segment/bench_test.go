@@ -48,7 +48,7 @@ func BenchmarkRecover(b *testing.B) {
 	s := benchStore(b)
 	log, next := newLog(1), uint64(11)
 	s.write(log.Image())
-	for s.writer.Bytes() < 64<<20 {
+	for s.writer.total < 64<<20 {
 		s.write(log.Append(hardState(term1, 0, next-1), entries(next, 8, term1, 200)))
 		next += 8
 	}

@@ -5,10 +5,8 @@ import (
 	"os"
 )
 
-// CutPower does to the files of a log on a disk what a machine that loses power
-// may do to them: of what was not synced, some is there, some is not, and some
-// is garbage. It is for tests; draw returns a number below n. The process that
-// wrote the files must have ended.
+// CutPower simulates a power failure for a log on disk: unsynced bytes survive, vanish or are
+// corrupted. It is for tests; draw returns a number below n. The writers must have stopped.
 func CutPower(path string, draw func(n int) int) error {
 	d := Dir{options: Options{Path: path}}
 	names, err := d.list()

@@ -166,7 +166,7 @@ func TestFilesOfAnotherOwnerDoNotCount(t *testing.T) {
 		{"belongs to cluster", func(o *Owner) { o.Cluster++ }},
 		{"belongs to store", func(o *Owner) { o.Store++ }},
 		{"belongs to the data directory", func(o *Owner) { o.Directory[0]++ }},
-		{"before the machine was started anew", func(o *Owner) { o.OSBoot = "another-boot" }},
+		{"before the machine rebooted", func(o *Owner) { o.OSBoot = "another-boot" }},
 	} {
 		s, _ := killedStore(t)
 		c.become(&s.options.Owner)

@@ -65,8 +65,7 @@ func (r *record) decode(payload []byte) error {
 	return nil
 }
 
-// parser takes a payload apart. After something that does not fit it is bad,
-// and all that it returns is zero.
+// parser decodes a payload. After malformed input, bad is set and all methods return zero.
 type parser struct {
 	rest []byte
 	bad  bool
@@ -151,8 +150,7 @@ func (p *parser) uint32() uint32 {
 	return uint32(v)
 }
 
-// bytes returns the next n bytes in place; nil if there are none to return, as
-// raft has it.
+// bytes returns the next n bytes without copying; nil if n is 0, as in raft.
 func (p *parser) bytes(n uint64) []byte {
 	if n > uint64(len(p.rest)) {
 		p.fail()

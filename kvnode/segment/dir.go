@@ -81,25 +81,22 @@ func lockDir(path string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
-// Disk reports whether records count only when they are synced.
+// Disk reports whether records must be synced before they are published.
 func (d *Dir) Disk() bool { return d.options.Disk }
 
-// SweepAborted removes the files of lives that ended before the store's record
-// named them: all that are neither of the life that it names nor of this one.
-// They count for nothing, and a store that dies at every start would fill its
-// file system with them.
+// SweepAborted removes all files but those of this boot and of the boot in the manifest. They
+// are left by failed starts, and a crash loop would fill the file system with them.
 func (d *Dir) SweepAborted(named ident.Boot) error {
 	return d.remove(func(n fileName) bool { return n.boot != named && n.boot != d.options.Boot })
 }
 
-// Sweep removes the files of earlier lives. Call it when the record that names
-// this life's files, and only those, is synced.
+// Sweep removes the files of earlier boots. Call it after syncing a manifest that lists only
+// this boot's files.
 func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
 }
 
-// Clear removes all files. Call it when the writers are closed and the record
-// that names no file is synced.
+// Clear removes all files. Call it after closing the writers and syncing an empty manifest.
 func (d *Dir) Clear() error {
 	return d.remove(func(fileName) bool { return true })
 }
@@ -130,8 +127,7 @@ func removeFile(path string) error {
 // Close gives up the lock. The writers must be closed.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// list returns the segment files that lie in the directory, in order. Other
-// files are nobody's business.
+// list returns the directory's segment files in order, and ignores other files.
 func (d *Dir) list() ([]fileName, error) {
 	entries, err := os.ReadDir(d.options.Path)
 	if err != nil {
@@ -159,7 +155,7 @@ func (n fileName) before(m fileName) bool {
 
 func (d *Dir) path(n fileName) string { return filepath.Join(d.options.Path, n.String()) }
 
-// header is that of a file of this life.
+// header returns the header for a new file of this boot.
 func (d *Dir) header(sequence, number uint64) header {
 	return header{owner: d.options.Owner, boot: d.options.Boot, sequence: sequence, number: number, disk: d.options.Disk}
 }

@@ -1,30 +1,28 @@
-// Package segment keeps a store's Raft logs outside its process: in append-only
-// files on a tmpfs, from which a restart takes them up again (RECOVERY R29-R31).
+// Package segment stores a store's Raft logs in append-only files, by default on a tmpfs, so
+// that they survive a restart of the process (R29-R31).
 //
-// # Who owns what
+// # Ownership
 //
-// A Dir is the locked directory of one store. Each worker owns one Writer, and
-// with it one sequence of files; nobody else touches either. Nothing here
-// starts a goroutine, and nothing here knows RocksDB.
+// A Dir is the locked directory of one store. Each worker owns one Writer and its sequence of
+// files. The package starts no goroutine and does not use RocksDB.
 //
-// # What makes a record count
+// # When a record is valid
 //
-// A turn's records reach the file with one write, then one atomic store into
-// the file's mapped first page publishes the new length, and only then may a
-// message leave that depends on them. What lies beyond the published length is
-// a torn tail and was never promised to anybody. Only that page is mapped: on
-// a full tmpfs a write says ENOSPC, where a mapping would kill the process.
+// The records of a worker's turn are appended with one write. Then an atomic store to the
+// file's mapped first page publishes the new length. Only then may messages that depend on
+// them be sent. Bytes beyond the published length are a torn tail and were never acknowledged.
+// Only the first page is mapped: on a full tmpfs a write returns ENOSPC, but a mapping raises
+// SIGBUS.
 //
-// A file counts only while the store's record in RocksDB, the Vouch, names it.
-// So a file is named before the first record goes into it, and unnamed before
-// it is unlinked. A crash in between leaves a file that nobody names: empty, or
-// needed by nobody. It never leaves a name without a file, so that one can only
-// mean damage, and damage of any file voids the whole sequence.
+// A file is valid only while the manifest (Vouch, stored in RocksDB) lists it. It is listed
+// before its first record is written, and delisted before it is unlinked. So a crash can leave
+// an unlisted file, empty or obsolete, but a listed file that is missing means damage. Damage
+// to any file invalidates its whole sequence.
 //
 // # A start, in order
 //
 //	dir := Open(options)              locks the directory, checks its size
-//	recovery := dir.Recover(vouch)    what the last life kept
+//	recovery := dir.Recover(vouch)    the logs of the previous boot
 //	writer := dir.Begin(i, images)    for each worker, into new files
 //	                                  sync Vouch{boot, spans of the writers}
 //	writer.Vouched(span)              from here on messages may leave
@@ -32,20 +30,19 @@
 //
 // # A worker's turn
 //
-//	writer.Write(frames)              ErrFull: nothing counts, answer BUSY
+//	writer.Write(frames)              ErrFull: nothing written, answer BUSY
 //	                                  the messages of the turn leave
 //	writer.Compacted(peer, index)     for each log that forgot entries
-//	span, changed := writer.Tend()    changed: the store's record must say so
-//	writer.Pinning()                  who keeps the oldest file from going
+//	span, changed := writer.Tend()    changed: update the manifest
+//	writer.Pinning()                  replicas that pin the oldest file
 //
-// and, when the record says what Tend asked for, writer.Vouched(span).
+// Once the manifest has the span that Tend returned, call writer.Vouched(span).
 //
 // # On a disk
 //
-// A log on a disk (RECOVERY R31) is written in the same way and counts later:
-// Unkept takes what was written, its Sync may run beside the writer, and Kept
-// publishes it. Recovery goes on behind the published length, up to the first
-// record that is not whole. See sync.go.
+// A log on disk (R31) is published only after fsync: PendingSync collects the writes, its Sync
+// may run concurrently with the writer, and MarkSynced publishes them. Recovery reads past the
+// published length, up to the first torn record. See sync.go.
 //
-// The package imports shard/raftlog for its border, and internal packages.
+// The file format is in header.go and record.go, recovery in recover.go and replay.go.
 package segment

@@ -7,13 +7,12 @@ import (
 )
 
 var (
-	// ErrFull says that nothing of the turn counts, because the budget or the
-	// file system is full. The writer is usable: the same frames may be
-	// written again when there is room.
+	// ErrFull means that nothing was written, because the budget or the file system is full. The
+	// same frames may be written again when there is room.
 	ErrFull = errors.New("the raft log is full")
 
-	// ErrVanished says that files were removed under a running store. It goes
-	// on, but the end of its process would cost its replicas their names.
+	// ErrVanished means that files were removed under a running store. It keeps running, but after
+	// a crash its replicas would have to rejoin with new IDs.
 	ErrVanished = errors.New("the files of the raft log have vanished")
 
 	// ErrNewerFormat says that a newer version wrote this.
@@ -29,8 +28,8 @@ var (
 	ErrInMemory = errors.New("the raft log would not outlive a loss of power")
 )
 
-// damage says why files do not count. It is a finding, not a failure: the
-// replicas in them come back under new names.
+// damage explains why files are invalid. It does not stop the store: the affected replicas
+// rejoin with new IDs.
 type damage struct{ reason string }
 
 func (d *damage) Error() string { return d.reason }

@@ -16,8 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// fileName names a file of the directory. The boot in it keeps the lives of a
-// store from ever using one name twice.
+// fileName identifies a segment file. It includes the boot, so no name is used twice.
 type fileName struct {
 	boot     ident.Boot
 	sequence uint64
@@ -37,13 +36,13 @@ func parseName(s string) (n fileName, ok bool) {
 // file is one that a writer appends to. Its first page is mapped, its records
 // are not.
 type file struct {
-	name   fileName
-	inode  uint64
-	data   *os.File
-	page   []byte
-	sum    uint32 // of the header: where the checksums of the records begin
-	length uint32 // bytes of records written
-	kept   uint32 // of them published
+	name      fileName
+	inode     uint64
+	data      *os.File
+	page      []byte
+	sum       uint32 // of the header; seeds the records' checksums
+	length    uint32 // bytes of records written
+	published uint32 // bytes of records published
 }
 
 // createFile makes an empty file. On an error there is none.
@@ -52,7 +51,7 @@ func createFile(dir string, h header) (*file, error) {
 	path := filepath.Join(dir, name.String())
 	data, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("%s is there already: an earlier life of this store had the same boot number, as after its data directory was restored from a copy; remove the file: %w", path, err)
+		return nil, fmt.Errorf("%s is there already: an earlier run of this store had the same boot number, as after its data directory was restored from a copy; remove the file: %w", path, err)
 	}
 	if err != nil {
 		return nil, err
@@ -82,13 +81,12 @@ func (f *file) format(h header) error {
 	return err
 }
 
-// write puts records behind the others. They do not count yet; after an error
-// none of them is there.
+// write appends records without publishing them. After an error none is appended.
 func (f *file) write(records []byte) error {
 	end := headerBytes + int64(f.length)
 	if _, err := f.data.WriteAt(records, end); err != nil {
-		// Give back what was taken. Should that fail, it lies beyond what was
-		// published, and the next write goes over it.
+		// Free the partial write. If that fails, the bytes are unpublished and the next write
+		// overwrites them.
 		_ = f.data.Truncate(end)
 		return err
 	}
@@ -101,7 +99,7 @@ func (f *file) write(records []byte) error {
 // page after each writeback, and raises SIGBUS if it is full. A log on a disk can
 // ignore that: its published length may lag.
 func (f *file) publish(n uint32) (ok bool) {
-	f.kept = n
+	f.published = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() { ok = recover() == nil }()

@@ -37,7 +37,7 @@ func TestAHeaderThatCannotBeWrittenLosesNothing(t *testing.T) {
 		f := s.writer.current
 		header := f.page
 		f.page = unbackedPage(s, t.TempDir())
-		err := errors.Join(s.writer.Write(frames), s.writer.settle())
+		err := errors.Join(s.writer.Write(frames), s.writer.syncNow())
 		s.ok(unix.Munmap(f.page))
 		f.page = header
 		if !disk {

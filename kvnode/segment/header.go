@@ -46,8 +46,7 @@ type header struct {
 	sequence uint64
 	number   uint64
 	disk     bool
-	// inode is the file's own: a copy of a file is not the file, however old
-	// or new it is.
+	// inode distinguishes the original file from any copy.
 	inode uint64
 }
 
@@ -103,7 +102,7 @@ func decodeHeader(page []byte) (h header, sum uint32, err error) {
 	return h, sum, nil
 }
 
-// differs says how a header is not the one wanted.
+// differs returns the first mismatch with the expected header.
 func (h *header) differs(want *header) error {
 	switch {
 	case h.owner.Cluster != want.owner.Cluster:
@@ -113,9 +112,9 @@ func (h *header) differs(want *header) error {
 	case h.owner.Directory != want.owner.Directory:
 		return damaged("it belongs to the data directory %x, not to %x", h.owner.Directory, want.owner.Directory)
 	case h.disk != want.disk:
-		return damaged("it was written for a log on a disk: %v, and now one is asked for: %v", h.disk, want.disk)
+		return damaged("it was written with disk=%v, but the store runs with disk=%v", h.disk, want.disk)
 	case h.owner.OSBoot != want.owner.OSBoot && !h.disk:
-		return damaged("it was written before the machine was started anew")
+		return damaged("it was written before the machine rebooted")
 	case h.boot != want.boot || h.sequence != want.sequence || h.number != want.number:
 		return damaged("it is file %s under another name", fileName{h.boot, h.sequence, h.number})
 	case h.inode != want.inode:
@@ -124,9 +123,8 @@ func (h *header) differs(want *header) error {
 	return nil
 }
 
-// published is the word that makes length bytes of records count. Its upper
-// half checks the lower one: a length that was cut short by a flipped bit would
-// else pass for a shorter log.
+// published encodes a published length. The upper half is a checksum of the lower half;
+// without it, a flipped bit could silently shorten the log.
 func published(length, headerSum uint32) uint64 {
 	// crc32.Update would move the four bytes to the heap, once a turn.
 	sum := ^headerSum

@@ -17,27 +17,24 @@ type Owner struct {
 	OSBoot string
 }
 
-// Options say where the files lie and how much they may take.
+// Options set the location and size limits of the files.
 type Options struct {
 	Path    string // made if missing, mode 0700
 	Owner   Owner
-	Boot    ident.Boot // this life of the store
-	Workers int        // sequences that this life writes
-	// Disk says that Path lies on a disk: a record counts when it is synced,
-	// and then outlives the machine too (RECOVERY R31).
+	Boot    ident.Boot // the current boot of the store
+	Workers int        // one sequence of files each
+	// Disk means that records are published only after fsync, and survive a power failure (R31).
 	Disk bool
 
-	// BudgetBytes bounds the files of the whole store; each worker has its
-	// even share. At the whole of it Write says ErrFull. The logs that a worker
-	// keeps should stay below half of its share, or it writes into what
-	// compaction frees and nothing more. Default 256 MiB.
+	// BudgetBytes bounds all files of the store, split evenly among the workers. Write returns
+	// ErrFull when a share is used up. A worker's retained entries should stay below half of its
+	// share, or its writes wait for compaction. Default 256 MiB.
 	BudgetBytes int64
-	// CrowdedBytes is from when on replicas are moved out of a worker's old
-	// files. Default half of its share of the budget.
+	// CrowdedBytes is the size of a worker's files above which replicas are moved out of the
+	// oldest. Default half of its share.
 	CrowdedBytes int64
-	// FileBytes is the size at which a file is left for the next one. Default
-	// 16 MiB, or an eighth of a worker's budget if that is less: space comes
-	// back in whole files.
+	// FileBytes is the size at which a file is rotated. Default 16 MiB, or an eighth of a worker's
+	// share if that is less, because space is freed in whole files.
 	FileBytes int64
 }
 

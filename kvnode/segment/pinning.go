@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Pin is a replica that keeps the oldest file from going.
+// Pin is a replica that prevents the removal of the oldest file.
 type Pin struct {
 	Peer ident.PeerID
 	// Last is the last entry that it has there; 0 if only its hard state lies there.
@@ -17,26 +17,24 @@ type Pin struct {
 // maxPinning is how many replicas one turn is asked to move.
 const maxPinning = 8
 
-// Pinning names replicas that keep the oldest file from going, if the files are
-// crowded. A log that forgets its entries up to the last one there, or whose image
-// is written, pins a later file. It names few at a time, and none while most of what
-// the files hold is needed: to copy it would free nothing, and only compaction
-// helps. Valid until the next call.
+// Pinning returns up to maxPinning replicas that pin the oldest file, if the files exceed
+// CrowdedBytes. To release a pin, compact the log up to Last or write its image. Pinning
+// returns none while most of the data is live, because copying would free nothing. The result
+// is valid until the next call.
 func (w *Writer) Pinning() []Pin {
 	w.pinning = w.pinning[:0]
-	total := w.total - w.leaving()
-	if w.kept == w.current.name.number || total <= w.dir.options.CrowdedBytes {
+	total := w.total - w.obsoleteBytes()
+	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
 		return nil
 	}
 	needed := int64(0)
 	for p, t := range w.tracks {
 		needed += t.bytes()
-		if t.pin == w.kept {
-			w.pinning = append(w.pinning, Pin{p, t.lastIn(w.kept)})
+		if t.pin == w.oldestNeeded {
+			w.pinning = append(w.pinning, Pin{p, t.lastIn(w.oldestNeeded)})
 		}
 	}
-	// Up to a file's worth of what is not needed lies in the current file,
-	// where images would not get at it.
+	// Up to one file's worth of obsolete data is in the current file, where images cannot free it.
 	if total-needed < 2*w.dir.options.FileBytes {
 		return nil
 	}
@@ -44,16 +42,16 @@ func (w *Writer) Pinning() []Pin {
 	return w.pinning[:min(len(w.pinning), maxPinning)]
 }
 
-// Pins reports whether a replica still keeps the oldest file from going.
+// Pins reports whether a replica still pins the oldest file.
 func (w *Writer) Pins(p ident.PeerID) bool {
 	t := w.tracks[p]
-	return t != nil && t.pin == w.kept
+	return t != nil && t.pin == w.oldestNeeded
 }
 
-// leaving is what the files take that wait for the record to stop naming them.
-func (w *Writer) leaving() int64 {
+// obsoleteBytes is the size of the files that await removal from the manifest.
+func (w *Writer) obsoleteBytes() int64 {
 	bytes := int64(0)
-	for i := 0; w.files[i].number < w.kept; i++ {
+	for i := 0; w.files[i].number < w.oldestNeeded; i++ {
 		bytes += w.files[i].bytes
 	}
 	return bytes

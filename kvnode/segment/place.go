@@ -30,9 +30,8 @@ func OSBoot() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// CheckDisk refuses a place in memory for a log that is to outlive a loss of
-// power: there a sync promises nothing. The directory need not exist yet. Open
-// does not ask, because simulated disks lie in memory.
+// CheckDisk refuses an in-memory file system for a log that must survive a power failure. The
+// directory need not exist yet. Open does not call it, because simulated disks are in memory.
 func CheckDisk(path string) error {
 	place, err := existing(path)
 	if err != nil {
@@ -42,7 +41,7 @@ func CheckDisk(path string) error {
 	if err := unix.Statfs(place, &fs); err != nil {
 		return fmt.Errorf("ask for the kind of the raft log's file system: %w", err)
 	}
-	if !inMemory(uint32(fs.Type)) { // of another type on other machines
+	if !inMemory(uint32(fs.Type)) { // the field's type depends on the architecture
 		return nil
 	}
 	return fmt.Errorf("%w: this cluster keeps its log on disks (raft.log=disk), and %s lies on %s; name a directory on a disk with --raft-log-dir, or leave the flag out and keep --data-dir on a disk",
@@ -82,8 +81,8 @@ func CheckSize(path string, budgetBytes int64) error {
 	return nil
 }
 
-// checkSize asks for twice the budget: at a start the images of the new life
-// lie beside the files of the old one.
+// checkSize requires twice the budget: a start writes new images before it removes the
+// previous boot's files.
 func (d *Dir) checkSize() error {
 	path := d.options.Path
 	space, err := diskspace.Of(path)
@@ -122,7 +121,7 @@ func (d *Dir) bytes() (int64, error) {
 	return total, nil
 }
 
-// mountOf names the file system that a path lies on, for a message to a person.
+// mountOf describes the file system of a path, for error messages.
 func mountOf(path string) string {
 	const unknown = "its file system"
 	path, err := filepath.Abs(path)

@@ -41,7 +41,7 @@ func TestAFullFileSystemRefusesTurnsAndLosesNone(t *testing.T) {
 
 	ballast := filepath.Join(mount, "ballast")
 	fill(t, ballast)
-	// The page at hand takes some small turns yet. A great turn is cut off in
+	// The page at hand takes some small turns yet. A large turn is cut off in
 	// the middle of its write.
 	next := uint64(11)
 	frame := func(size int) raftlog.Frame {
@@ -162,7 +162,7 @@ func TestALogOnADiskIsRefusedAPlaceInMemory(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatThePowerTakesIsInMemory(t *testing.T) {
+func TestInMemoryFileSystemsAreRecognized(t *testing.T) {
 	for magic, want := range map[uint32]bool{
 		unix.TMPFS_MAGIC: true, unix.RAMFS_MAGIC: true,
 		unix.EXT4_SUPER_MAGIC: false, unix.XFS_SUPER_MAGIC: false, unix.BTRFS_SUPER_MAGIC: false,

@@ -45,8 +45,8 @@ const (
 	imageBegin
 	imageEntries
 	imageEnd
-	// seal opens every file but the first of a life: it says with which length
-	// the file before was left.
+	// seal is the first record of every file but a sequence's first. It holds the final length of
+	// the previous file.
 	seal
 )
 
@@ -84,7 +84,7 @@ type encoder struct {
 func (e *encoder) reset(seed uint32) {
 	const keep = 4 << 20
 	if cap(e.buf) > keep {
-		e.buf = nil // one great image should not stay in memory for ever
+		e.buf = nil // do not retain the buffer of a large image
 	}
 	e.buf, e.seed = e.buf[:0], seed
 }
@@ -179,7 +179,7 @@ func pieceOf(entries []raftpb.Entry) int {
 	return n
 }
 
-// seal encodes with which length the file before was left.
+// seal encodes the final length of the previous file.
 func (e *encoder) seal(number uint64, length uint32) {
 	at := e.begin()
 	b := append(e.buf, byte(seal))

@@ -11,21 +11,21 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Recovery is what a start finds of the last life.
+// Recovery holds the logs recovered from the previous boot.
 type Recovery struct {
-	// Kept are the replicas whose log is whole. Whether they go on under their
-	// names depends on their state too (RECOVERY R30).
+	// Kept holds the complete logs. Whether a replica keeps its ID also depends on its applied
+	// state (R30).
 	Kept map[ident.PeerID]raftlog.Kept
-	// Lost are replicas that were found, but not whole, and why.
+	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
-	// Void are the sequences that do not count, and why. Replicas may have been
-	// in them that nothing else here names.
+	// Void holds the invalid sequences, and the cause. They may have held replicas that are not in
+	// Lost.
 	Void map[int]error
 }
 
-// Recover reads the files that the store's record names. What is damaged is a
-// finding; an error means that the files could not be judged, and that the
-// store should not start before a person has looked.
+// Recover reads the files that the manifest lists, and reports damage in the result. An error
+// means that the files could not be checked: the store must not start until an administrator
+// has acted.
 func (d *Dir) Recover(v Vouch) (*Recovery, error) {
 	r := &Recovery{Kept: map[ident.PeerID]raftlog.Kept{}, Lost: map[ident.PeerID]error{}, Void: map[int]error{}}
 	if v.None() {
@@ -49,14 +49,14 @@ func (d *Dir) Recover(v Vouch) (*Recovery, error) {
 			r.Void[i] = err
 			r.lose(replay, err)
 		default:
-			return nil, fmt.Errorf("recover sequence %d of the raft log: %w; %s, or remove %s: its replicas then come back under new names",
+			return nil, fmt.Errorf("recover sequence %d of the raft log: %w; %s, or remove %s: its replicas then rejoin with new IDs",
 				i, err, remedy(err), d.options.Path)
 		}
 	}
 	return r, nil
 }
 
-// remedy says what to do about files that cannot be judged.
+// remedy returns advice for files that cannot be checked.
 func remedy(err error) string {
 	if errors.Is(err, ErrNewerFormat) {
 		return "start the newer version"
@@ -64,7 +64,7 @@ func remedy(err error) string {
 	return "make it readable"
 }
 
-// add takes in the replicas of a sequence that is whole.
+// add records the replicas of a valid sequence.
 func (r *Recovery) add(found *replay) {
 	for p, rep := range found.replicas {
 		if _, twice := r.Kept[p]; twice || r.Lost[p] != nil {
@@ -72,7 +72,7 @@ func (r *Recovery) add(found *replay) {
 			r.Lost[p] = damaged("it has records in more than one sequence")
 			continue
 		}
-		if err := rep.whole(); err != nil {
+		if err := rep.checkComplete(); err != nil {
 			r.Lost[p] = err
 			continue
 		}
@@ -80,7 +80,7 @@ func (r *Recovery) add(found *replay) {
 	}
 }
 
-// lose takes in the replicas of a sequence that is void.
+// lose records the replicas of an invalid sequence.
 func (r *Recovery) lose(found *replay, why error) {
 	for p := range found.replicas {
 		delete(r.Kept, p)
@@ -88,7 +88,7 @@ func (r *Recovery) lose(found *replay, why error) {
 	}
 }
 
-// source is one sequence of an earlier life.
+// source is one sequence of an earlier boot.
 type source struct {
 	dir      *Dir
 	boot     ident.Boot
@@ -98,22 +98,22 @@ type source struct {
 	buf []byte
 }
 
-// read replays the files that the span names. On damage it returns what it had
-// found until then, for the names.
+// read replays the files of the span. On damage it also returns the partial replay, which
+// identifies affected replicas.
 func (s *source) read(names []fileName) (*replay, error) {
 	replay := newReplay()
 	if s.span == (Span{}) {
 		return replay, nil
 	}
 	invariant.True(s.span.valid(), "segment: a record names files %d to %d", s.span.Oldest, s.span.Newest)
-	if err := s.unnamed(names); err != nil {
+	if err := s.checkUnlisted(names); err != nil {
 		return replay, err
 	}
 	before := Mark{}
 	for number := s.span.Oldest; number <= s.span.Newest; number++ {
 		length, err := s.readFile(number, before, replay)
 		if errors.Is(err, errTorn) {
-			return replay, s.unpromised(number)
+			return replay, s.checkUnpublished(number)
 		}
 		if err != nil {
 			return replay, wrap(err, fileName{s.boot, s.sequence, number})
@@ -123,9 +123,8 @@ func (s *source) read(names []fileName) (*replay, error) {
 	return replay, nil
 }
 
-// unpromised checks that no file from here on has anything that was synced: so
-// much must hold behind a file that was torn.
-func (s *source) unpromised(from uint64) error {
+// checkUnpublished verifies that the files after a torn one have no published records.
+func (s *source) checkUnpublished(from uint64) error {
 	for number := from; number <= s.span.Newest; number++ {
 		n := fileName{s.boot, s.sequence, number}
 		page, err := os.ReadFile(s.dir.path(n))
@@ -138,7 +137,7 @@ func (s *source) unpromised(from uint64) error {
 		}
 		length, err := publishedLength(page, sum)
 		if err == nil && length > 0 {
-			err = damaged("the file before it is torn, and %d bytes of this one were promised", length)
+			err = damaged("the file before it is torn, and %d bytes of this one were published", length)
 		}
 		if err != nil {
 			return wrap(err, n)
@@ -156,9 +155,8 @@ func wrap(err error, n fileName) error {
 	return fmt.Errorf("%s: %w", n, err)
 }
 
-// unnamed looks for records in files behind the newest that is named: if there
-// are any, the record is older than the files.
-func (s *source) unnamed(names []fileName) error {
+// checkUnlisted fails if a file newer than the span has records: then the manifest is stale.
+func (s *source) checkUnlisted(names []fileName) error {
 	for _, n := range names {
 		if n.boot != s.boot || n.sequence != s.sequence || n.number <= s.span.Newest {
 			continue
@@ -199,11 +197,11 @@ func (s *source) readFile(number uint64, before Mark, into *replay) (uint32, err
 	return s.readSynced(f, number, data, sum, into)
 }
 
-// errTorn says that a file goes on where the one before was torn.
+// errTorn means that the previous file is torn.
 var errTorn = errors.New("the file before it was torn")
 
-// readSynced replays a file of a log on a disk: what was published, and what
-// lies whole behind it.
+// readSynced replays a file of a log on disk: the published records and the intact ones after
+// them.
 func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uint32, into *replay) (uint32, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -213,7 +211,7 @@ func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uin
 	if err != nil {
 		return 0, err
 	}
-	whole := data[:untorn(data, len(published), sum)]
+	whole := data[:intactLength(data, len(published), sum)]
 	if len(published) == 0 && into.torn(whole, sum) {
 		return 0, errTorn
 	}
@@ -227,9 +225,8 @@ func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uin
 	return length, nil
 }
 
-// untorn is where the records that are whole end, behind those that were
-// published.
-func untorn(data []byte, published int, sum uint32) int {
+// intactLength returns the end of the intact records that follow the published ones.
+func intactLength(data []byte, published int, sum uint32) int {
 	at := published
 	for at < len(data) {
 		payload, err := next(data[at:], sum)
@@ -241,8 +238,7 @@ func untorn(data []byte, published int, sum uint32) int {
 	return at
 }
 
-// readHeader checks that the file is the one named, and that it reaches as far
-// as the store's record knows.
+// readHeader checks the file's identity, and its length against the manifest.
 func (s *source) readHeader(f *os.File, number uint64) (length, sum uint32, err error) {
 	info, err := f.Stat()
 	if err != nil {

@@ -7,22 +7,20 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// replay adds up the records of one sequence. It may begin anywhere a file
-// begins: what the files before said was needed by nobody.
+// replay rebuilds logs from the records of one sequence. It may start at any file whose
+// predecessors are obsolete.
 type replay struct {
 	replicas map[ident.PeerID]*replica
 
-	before Mark // where the last file was left; the zero Mark before the first
+	before Mark // the end of the previous file; zero before the first
 	first  bool // the next record is the first of its file
 }
 
-// replica is what was found of one.
+// replica is the replayed state of one replica.
 type replica struct {
 	kept raftlog.Kept
-	// exact says that the base was stated by an image or a reset, and not taken
-	// from the position of the first record found. Only a base so taken may be
-	// undercut by an append: one that overwrites entries which were there
-	// before.
+	// exact means that the base comes from an image or a reset. Otherwise it is inferred from the
+	// first record found, and an append that overwrites earlier entries may lower it.
 	exact bool
 	hard  bool // a hard state was found
 	// image is one that has begun and not ended.
@@ -47,7 +45,7 @@ func (r *replay) visit(rec *record) error {
 	return r.apply(rec)
 }
 
-// seal checks that the file before is as long as it was left.
+// seal verifies the length of the previous file.
 func (r *replay) seal(rec *record, first bool) error {
 	switch {
 	case !first:
@@ -60,8 +58,8 @@ func (r *replay) seal(rec *record, first bool) error {
 	return nil
 }
 
-// torn says whether the records of a file, none of which is known to be
-// synced, begin behind more than was found of the file before.
+// torn reports whether the records of a file, none known to be synced, follow a part of the
+// previous file that is missing.
 func (r *replay) torn(data []byte, sum uint32) bool {
 	payload, err := next(data, sum)
 	if err != nil {
@@ -129,7 +127,7 @@ func (r *replica) append(rec *record) error {
 		return damaged("%v is of shard %v generation %d, and was of shard %v generation %d",
 			rec.peer, rec.shard, rec.generation, r.kept.Shard, r.kept.Generation)
 	}
-	if err := r.place(rec); err != nil {
+	if err := r.checkPosition(rec); err != nil {
 		return err
 	}
 	if rec.flags&hard != 0 {
@@ -138,8 +136,8 @@ func (r *replica) append(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// place checks the position that a record states against what was found.
-func (r *replica) place(rec *record) error {
+// checkPosition checks the position that a record states against what was found.
+func (r *replica) checkPosition(rec *record) error {
 	if rec.flags&positioned == 0 {
 		return nil
 	}
@@ -150,7 +148,7 @@ func (r *replica) place(rec *record) error {
 	case len(rec.entries) > 0 && p.Index+1 != rec.entries[0].Index:
 		return damaged("%v states position %d before entry %d", rec.peer, p.Index, rec.entries[0].Index)
 	case p.Index < r.kept.Base.Index && !r.exact:
-		// It overwrites all that was found, and more that was there before.
+		// The append overwrites all replayed entries and some earlier ones.
 		r.kept.Base, r.kept.Entries = p, nil
 		return nil
 	}
@@ -173,8 +171,7 @@ func (r *replica) reset(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// beginImage starts an image; one that was begun before did not end and never
-// will.
+// beginImage starts an image and discards an unfinished one.
 func (r *replica) beginImage(rec *record) error {
 	if rec.flags != positioned|hard || len(rec.entries) > 0 {
 		return damaged("the image of %v begins without its position and hard state", rec.peer)
@@ -230,8 +227,8 @@ func termAt(k *raftlog.Kept, index uint64) (uint64, bool) {
 	return k.Entries[index-k.Base.Index-1].Term, true
 }
 
-// whole says whether what was found of a replica can be all of it.
-func (r *replica) whole() error {
+// checkComplete verifies that the hard state exists and is consistent with the log.
+func (r *replica) checkComplete() error {
 	last := r.kept.Last()
 	switch {
 	case !r.hard:

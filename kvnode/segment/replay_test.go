@@ -73,7 +73,7 @@ func TestRecordsThatDoNotAddUpVoidTheSequence(t *testing.T) {
 	}
 }
 
-func TestAFileThatDoesNotSayHowTheOneBeforeWasLeftVoidsTheSequence(t *testing.T) {
+func TestAMissingSealVoidsTheSequence(t *testing.T) {
 	s := newStore(t, 8<<10, 256<<10)
 	s.write(newLog(1).Image())
 	s.ok(s.writer.addSpare())

@@ -8,40 +8,38 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// Tend does what a turn leaves to be done: it makes the next file when the
-// current one is half full, and finds the files that nobody needs. If the
-// store's record then has to change it returns true and what the record has to
-// say; nothing more is asked until Vouched. Meanwhile the current file grows
-// beyond its size.
+// Tend runs after a turn. It creates the next file once the current one is half full, and
+// finds obsolete files. If the manifest must change, it returns the new span and true, and
+// then does nothing until Vouched. Meanwhile the current file may exceed FileBytes.
 func (w *Writer) Tend() (Span, bool, error) {
-	if w.asked {
+	if w.spanPending {
 		return Span{}, false, nil
 	}
 	if w.spare == nil && int64(w.current.length) >= w.dir.options.FileBytes/2 {
-		// A full file system is no fault here: Write says so in time.
+		// Write reports a full file system.
 		if err := w.addSpare(); err != nil && !errors.Is(err, ErrFull) {
 			return Span{}, false, err
 		}
 	}
-	for w.kept < w.current.name.number && w.held(w.kept).pins == 0 {
-		w.kept++
+	for w.oldestNeeded < w.current.name.number && w.fileInfo(w.oldestNeeded).pins == 0 {
+		w.oldestNeeded++
 	}
 	span := w.Span()
 	if span.Oldest == w.vouched.Oldest && span.Newest == w.vouched.Newest {
 		return Span{}, false, nil
 	}
-	w.asked = true
+	w.spanPending = true
 	return span, true, nil
 }
 
-// Vouched says that the store's record names exactly this span. Its newest
-// file may be written now, and those before its oldest are unlinked: an error
-// only means that some stay until the next start.
+// Vouched confirms that the manifest lists exactly this span. The newest file becomes
+// writable, and files before the oldest are unlinked. An error only means that some remain
+// until the next start.
 func (w *Writer) Vouched(s Span) error {
-	invariant.True(s.Oldest <= w.kept && s.Newest <= w.files[len(w.files)-1].number && s.Oldest >= w.files[0].number,
+	invariant.True(s.Oldest <= w.oldestNeeded && s.Newest <= w.files[len(w.files)-1].number && s.Oldest >= w.files[0].number,
 		"segment: the record names files %d to %d of sequence %d, which holds %d to %d",
-		s.Oldest, s.Newest, w.sequence, w.kept, w.files[len(w.files)-1].number)
-	w.vouched, w.asked = s, false
+		s.Oldest, s.Newest, w.sequence, w.oldestNeeded, w.files[len(w.files)-1].number)
+	w.vouched, w.spanPending = s, false
 	gone := int(s.Oldest - w.files[0].number)
 	var errs []error
 	for _, h := range w.files[:gone] {
@@ -72,32 +70,31 @@ func (w *Writer) addSpare() error {
 		return fmt.Errorf("make the next file of the raft log: %w", err)
 	}
 	w.spare = f
-	w.files = append(w.files, held{number: number, bytes: f.size()})
+	w.files = append(w.files, fileInfo{number: number, bytes: f.size()})
 	w.total += f.size()
-	w.made = w.dir.options.Disk
+	w.dirDirty = w.dir.options.Disk
 	return nil
 }
 
-// RotateIfDue goes on in the next file if the current one has reached its size and
-// the next is recorded. Write does this itself.
+// RotateIfDue switches to the next file if the current one is full and the manifest lists the
+// next. Write calls it too.
 func (w *Writer) RotateIfDue() {
 	if w.full() && w.spare != nil && w.spare.name.number <= w.vouched.Newest {
 		w.rotate()
 	}
 }
 
-// rotate goes on in the spare file.
+// rotate switches to the spare file.
 func (w *Writer) rotate() {
 	if w.current != nil {
 		w.before = Mark{w.current.name.number, w.current.length}
-		w.leave(w.current)
+		w.retire(w.current)
 	}
 	w.current, w.spare = w.spare, nil
 }
 
-// Check says whether the files are still where they were made. Look now and
-// then: logind removes a user's shared memory at logout (RemoveIPC), and an
-// operator may clean up too much.
+// Check verifies that the files still exist. Call it periodically: logind removes a user's
+// shared memory at logout (RemoveIPC), and an administrator may delete them by mistake.
 func (w *Writer) Check() error {
 	for _, h := range w.files {
 		info, err := os.Lstat(w.path(h.number))

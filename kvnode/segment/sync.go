@@ -8,44 +8,40 @@ import (
 	"github.com/miruvor/miruvor/internal/durable"
 )
 
-// On a disk a record counts when it is synced, and the published length says
-// how far that is. It reaches the disk with a later sync, so what a start finds
-// of it may be behind, never ahead. Every byte below it must be whole; behind
-// it lies what nobody was told of, and perhaps some of what was synced last, up
-// to the first record that does not match its checksum. Since a machine may
-// lose power between the blocks of one write, whole records behind a torn one
-// prove nothing: they were not promised either.
+// On disk, the published length covers the synced records. The length itself is persisted by a
+// later sync, so after a crash it may lag but is never ahead. All bytes below it must be
+// intact. Recovery also accepts the records after it, which may have been synced, up to the
+// first bad checksum. Intact records after a torn one are ignored: power can fail between the
+// blocks of one write, and they were never acknowledged.
 
-// Unkept is what was written and does not count yet. It belongs to whoever
-// syncs it until it goes back to its writer.
-type Unkept struct {
-	dir   string // whose names have to be synced too; "" if not
-	files []*file
-	reach []uint32 // how far each was written
+// PendingSync is a set of unsynced writes. The syncing goroutine owns it until MarkSynced.
+type PendingSync struct {
+	dir     string // to sync as well; "" if no file was created
+	files   []*file
+	lengths []uint32 // how far each was written
 }
 
-// Unkept takes what has been written until now. Take the next when Kept was
-// called for this one.
-func (w *Writer) Unkept() *Unkept {
-	u := &Unkept{}
-	for _, f := range append(w.left, w.current) {
-		// One that is kept already may be closed before the sync comes to it.
-		if f.kept < f.length {
-			u.files, u.reach = append(u.files, f), append(u.reach, f.length)
+// PendingSync returns the unsynced writes. Call MarkSynced before calling it again.
+func (w *Writer) PendingSync() *PendingSync {
+	u := &PendingSync{}
+	for _, f := range append(w.unsynced, w.current) {
+		// Skip synced files: they may be closed before Sync runs.
+		if f.published < f.length {
+			u.files, u.lengths = append(u.files, f), append(u.lengths, f.length)
 		}
 	}
-	if w.made {
-		u.dir, w.made = w.dir.options.Path, false
+	if w.dirDirty {
+		u.dir, w.dirDirty = w.dir.options.Path, false
 		if w.spare != nil {
-			u.files, u.reach = append(u.files, w.spare), append(u.reach, 0)
+			u.files, u.lengths = append(u.files, w.spare), append(u.lengths, 0)
 		}
 	}
 	return u
 }
 
-// Sync makes it outlive the machine. It may run beside the writer. After an
-// error nobody knows what the disk holds: the process must end.
-func (u *Unkept) Sync() error {
+// Sync makes the writes durable. It may run concurrently with the writer. After an error the
+// state of the disk is unknown, and the process must exit.
+func (u *PendingSync) Sync() error {
 	for _, f := range u.files {
 		if err := unix.Fdatasync(int(f.data.Fd())); err != nil {
 			return fmt.Errorf("sync %s of the raft log: %w", f.name, err)
@@ -60,43 +56,42 @@ func (u *Unkept) Sync() error {
 	return nil
 }
 
-// Kept makes count what was synced.
-func (w *Writer) Kept(u *Unkept) {
+// MarkSynced publishes the synced writes.
+func (w *Writer) MarkSynced(u *PendingSync) {
 	for i, f := range u.files {
 		if f != w.spare {
-			f.publish(u.reach[i])
+			f.publish(u.lengths[i])
 		}
 	}
-	open := w.left[:0]
-	for _, f := range w.left {
-		if f.kept == f.length {
+	open := w.unsynced[:0]
+	for _, f := range w.unsynced {
+		if f.published == f.length {
 			f.close()
 		} else {
 			open = append(open, f)
 		}
 	}
-	w.left = open
+	w.unsynced = open
 }
 
-// leave ends the writing of a file. One that has to be synced stays open.
-func (w *Writer) leave(f *file) {
-	if f.kept < f.length {
-		w.left = append(w.left, f)
+// retire ends the writing of a file. One that has to be synced stays open.
+func (w *Writer) retire(f *file) {
+	if f.published < f.length {
+		w.unsynced = append(w.unsynced, f)
 		return
 	}
 	f.close()
 }
 
-// settle makes all that was written count, at a start, when there is time to
-// wait for it.
-func (w *Writer) settle() error {
+// syncNow syncs and publishes all writes. It blocks, so only Begin uses it.
+func (w *Writer) syncNow() error {
 	if !w.dir.options.Disk {
 		return nil
 	}
-	u := w.Unkept()
+	u := w.PendingSync()
 	if err := u.Sync(); err != nil {
 		return err
 	}
-	w.Kept(u)
+	w.MarkSynced(u)
 	return nil
 }

@@ -27,7 +27,7 @@ type powerless struct {
 	log    *raftlog.Log
 	turns  []raftlog.Kept // what the log was after each turn of this life
 	synced int            // the newest turn that counts
-	under  *Unkept        // a sync under way
+	under  *PendingSync   // a sync under way
 	upTo   int            // the newest turn that it covers
 	span   *Span          // what Tend asked for and is not synced yet
 }
@@ -73,13 +73,13 @@ func (s *powerless) live() {
 			s.t.Fatal(err)
 		} else if changed {
 			s.span = &span
-			s.under, s.upTo = s.writer.Unkept(), len(s.turns)-1
+			s.under, s.upTo = s.writer.PendingSync(), len(s.turns)-1
 		}
 	case x < 8 && s.under == nil:
-		s.under, s.upTo = s.writer.Unkept(), len(s.turns)-1
+		s.under, s.upTo = s.writer.PendingSync(), len(s.turns)-1
 	case s.under != nil:
 		s.ok(s.under.Sync())
-		s.writer.Kept(s.under)
+		s.writer.MarkSynced(s.under)
 		s.synced, s.under = s.upTo, nil
 		if s.span != nil {
 			s.vouch.Sequences[0] = *s.span
@@ -124,9 +124,9 @@ func TestDamageBelowTheSyncedLengthIsNoTear(t *testing.T) {
 		Shard: 1, Generation: 1, Peer: peer(1), Base: log.Base(), HardState: log.HardState(),
 	}})
 	s.write(log.Append(hardState(term1, 0, log.Base().Index), entries(log.Base().Index+1, 1, term1, 100)))
-	u := s.writer.Unkept()
+	u := s.writer.PendingSync()
 	s.ok(u.Sync())
-	s.writer.Kept(u)
+	s.writer.MarkSynced(u)
 	at := headerBytes + int(s.writer.current.length) - 10
 	name := s.writer.path(s.writer.current.name.number)
 	s.kill()

@@ -7,10 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// track is what a writer knows of one replica: in which files its log lies.
-// It changes only when records are published.
+// track records which files hold a replica's log. It changes only when records are published.
 type track struct {
-	live bool // has been published: see know
+	live bool // has been published; see trackOf
 
 	base raftlog.Position // no entry up to it is needed
 	last uint64           // the last entry's index, or the base's
@@ -20,16 +19,14 @@ type track struct {
 	hardFile uint64 // where the newest hard state lies
 	pin      uint64 // the oldest file that is needed; 0: none yet
 
-	// A reader that begins with the file knownIn learns from it where this log
-	// stands, from the index known on. A record that reaches further back has
-	// to state its position.
+	// A replay that starts at file knownIn knows this log from index known on. A record that
+	// reaches further back must state its position.
 	knownIn, known uint64
 	// The same for what the turn has encoded and not published.
 	turn, turnKnown uint64
 }
 
-// extent says that the entries from first on are of one term and in one file,
-// and what they take there.
+// extent is a run of entries with the same term in the same file.
 type extent struct {
 	first, term, file uint64
 	bytes             int64
@@ -38,8 +35,8 @@ type extent struct {
 // entryBytes is roughly what an entry takes besides its data.
 const entryBytes = 8
 
-// place returns the position that an append record has to state, if any.
-func (t *track) place(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, stated bool) {
+// positionFor returns the position that an append record has to state, if any.
+func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, stated bool) {
 	known, ok := t.known, t.knownIn == file
 	if t.turn == turn {
 		known, ok = t.turnKnown, true
@@ -56,7 +53,7 @@ func (t *track) place(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, 
 	return raftlog.Position{Index: index, Term: t.termAt(index)}, true
 }
 
-// learn notes from where on the records of this turn will make the log known.
+// learn records the index from which this turn's records describe the log.
 func (t *track) learn(turn, index uint64) { t.turn, t.turnKnown = turn, index }
 
 // termAt returns the term of an entry from the base to the last.
@@ -72,7 +69,7 @@ func (t *track) termAt(index uint64) uint64 {
 	return t.extents[at].term
 }
 
-// published takes in a frame whose records now count in the file.
+// published updates the track for a frame that was written to file.
 func (t *track) published(f *raftlog.Frame, file uint64) {
 	if f.Kind != raftlog.Append {
 		t.base, t.last, t.extents = f.Base, f.Base.Index, t.extents[:0]
@@ -139,7 +136,7 @@ func (t *track) trim() {
 	}
 }
 
-// bytes is roughly what an image would take.
+// bytes estimates the size of an image.
 func (t *track) bytes() int64 {
 	total := int64(0)
 	for i := range t.extents {
@@ -148,8 +145,7 @@ func (t *track) bytes() int64 {
 	return total
 }
 
-// share is what the entries from first to last take of an extent that holds
-// them, if all take the same.
+// share estimates the size of entries first to last of extent i, assuming equal sizes.
 func (t *track) share(i int, first, last uint64) int64 {
 	all := t.endOf(i) - t.extents[i].first + 1
 	return int64(float64(t.extents[i].bytes) * float64(last+1-first) / float64(all))

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Vouch is the store's record of the files that count, kept in RocksDB's local
-// space. RocksDB decides what is valid, never the files (RECOVERY R29a). The
-// zero Vouch names no file: the store goes on without what they hold.
+// Vouch is the manifest: the list of valid files, stored in RocksDB's local space. It alone
+// decides which files are valid (R29a). The zero Vouch lists none, so the store ignores all
+// files.
 type Vouch struct {
-	Boot      ident.Boot // the life that wrote the files
+	Boot      ident.Boot // the boot that wrote the files
 	Sequences []Span     // by worker
 }
 
@@ -25,7 +25,7 @@ type Span struct {
 	Reached Mark
 }
 
-// Mark is a place in a sequence: so many bytes of records in that file.
+// Mark is a position in a sequence: a file and an offset into its records.
 type Mark struct {
 	Number uint64
 	Length uint32

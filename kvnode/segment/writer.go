@@ -16,21 +16,20 @@ type Writer struct {
 	sequence uint64
 	limit    int64 // of all files' bytes
 
-	// files lie in the directory, numbered without gaps: those that the record
-	// shall no longer name, the kept ones, the current one, the spare.
-	files   []held
+	// files are numbered without gaps: obsolete ones, needed ones, the current one, the spare.
+	files   []fileInfo
 	current *file
 	spare   *file // made ahead; nil: none
-	// left are files that were left with records that are not synced; made says
-	// that files were made whose names are not. On a disk only.
-	left   []*file
-	made   bool
-	before Mark  // where the file before the current one was left
-	total  int64 // bytes of all files
+	// On disk only: unsynced are rotated files with unsynced records, and dirDirty means that
+	// files were created since the last directory sync.
+	unsynced []*file
+	dirDirty bool
+	before   Mark  // the end of the previous file
+	total    int64 // bytes of all files
 
-	kept    uint64 // the oldest file that is needed
-	vouched Span   // what the record says
-	asked   bool   // Tend asked for a span that is not vouched for
+	oldestNeeded uint64 // the oldest file that is needed
+	vouched      Span   // as in the manifest
+	spanPending  bool   // Tend returned a span, and Vouched has not been called
 
 	tracks  map[ident.PeerID]*track
 	turn    uint64 // counts writes, also those that fail
@@ -38,21 +37,19 @@ type Writer struct {
 	pinning []Pin // scratch
 }
 
-// held is a file in the directory.
-type held struct {
+// fileInfo is a file in the directory.
+type fileInfo struct {
 	number uint64
 	bytes  int64
 	pins   int // replicas whose oldest needed record it holds
 }
 
-// Begin starts a sequence of this life with the images of the replicas that go
-// on. Nothing of it counts until a synced record names its Span and Vouched
-// was called. On an error the sequence leaves no files.
+// Begin starts a sequence with the images of the recovered replicas. It is valid once a synced
+// manifest lists its Span and Vouched was called. On an error it leaves no files.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
-	// The images of all that goes on may take what the store has: to go on with
-	// little room is better than to lose the names.
-	w := &Writer{dir: d, sequence: uint64(sequence), limit: d.options.BudgetBytes, kept: 1, tracks: map[ident.PeerID]*track{}}
+	// The images may use the whole store's budget: little room is better than lost logs.
+	w := &Writer{dir: d, sequence: uint64(sequence), limit: d.options.BudgetBytes, oldestNeeded: 1, tracks: map[ident.PeerID]*track{}}
 	if err := w.begin(images); err != nil {
 		w.Close()
 		for _, h := range w.files {
@@ -81,26 +78,24 @@ func (w *Writer) begin(images []raftlog.Frame) error {
 		}
 	}
 	w.limit = w.dir.options.share()
-	return w.settle()
+	return w.syncNow()
 }
 
-// Span is what the store's record has to say for all that was written to count.
+// Span returns the manifest entry that covers all writes so far.
 func (w *Writer) Span() Span {
 	return Span{
-		Oldest:  w.kept,
+		Oldest:  w.oldestNeeded,
 		Newest:  w.files[len(w.files)-1].number,
-		Reached: Mark{w.current.name.number, w.current.kept},
+		Reached: Mark{w.current.name.number, w.current.published},
 	}
 }
 
-// Write makes the frames of a turn outlive the process. On return they count,
-// or on a disk when Kept says so; after an error none of them does, and never
-// will. The first frame of a replica is an Image,
-// or a Reset with a hard state.
+// Write appends the frames of a turn. They are published on return, or on disk by MarkSynced.
+// After an error none is ever published. The first frame of a replica is an Image, or a Reset
+// with a hard state.
 //
-// With ErrFull the writer stays as it was, and the frames may come again. A
-// turn of images alone may use a reserve beyond the budget, because it is what
-// makes old files go.
+// After ErrFull the writer is unchanged and the frames may be retried. A turn with only images
+// may use a reserve beyond the budget, because images free old files.
 func (w *Writer) Write(frames []raftlog.Frame) error {
 	w.turn++
 	w.RotateIfDue()
@@ -143,11 +138,11 @@ func (w *Writer) append(records []byte, reserve bool) error {
 	}
 	if f := w.current; !w.dir.options.Disk && !f.publish(f.length) {
 		f.length -= uint32(len(records))
-		f.kept = f.length
+		f.published = f.length
 		return fmt.Errorf("%w: the file system cannot update the header of %s", ErrFull, f.name)
 	}
 	w.total += int64(len(records))
-	w.held(w.current.name.number).bytes += int64(len(records))
+	w.fileInfo(w.current.name.number).bytes += int64(len(records))
 	return nil
 }
 
@@ -158,10 +153,10 @@ func (w *Writer) encode(f *raftlog.Frame) {
 	case raftlog.Append:
 		w.encodeAppend(f)
 	case raftlog.Image:
-		w.know(f.Peer).learn(w.turn, f.Base.Index)
+		w.trackOf(f.Peer).learn(w.turn, f.Base.Index)
 		w.records.image(f)
 	case raftlog.Reset:
-		t := w.know(f.Peer)
+		t := w.trackOf(f.Peer)
 		invariant.True(t.live || t.turn == w.turn || hasHard(f), "segment: a replica begins with a reset that has no hard state")
 		t.learn(w.turn, f.Base.Index)
 		w.records.frame(resetRecord, f, f.Base, true)
@@ -180,13 +175,13 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	if t == nil || !t.live && t.turn != w.turn {
 		invariant.True(false, "segment: the first frame of %v is no image", f.Peer)
 	}
-	p, stated := t.place(f, w.turn, w.current.name.number)
+	p, stated := t.positionFor(f, w.turn, w.current.name.number)
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// know returns the track of a replica that a frame may begin. Until that frame
+// trackOf returns the track of a replica that a frame may begin. Until that frame
 // is published it is not live and pins nothing.
-func (w *Writer) know(p ident.PeerID) *track {
+func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
 		t = &track{}
@@ -195,7 +190,7 @@ func (w *Writer) know(p ident.PeerID) *track {
 	return t
 }
 
-// published takes in a frame that counts now.
+// published updates tracks and pins for a written frame.
 func (w *Writer) published(f *raftlog.Frame) {
 	t := w.tracks[f.Peer]
 	switch {
@@ -225,35 +220,32 @@ func (w *Writer) repin(t *track) {
 	if oldest := t.oldest(); oldest != t.pin {
 		w.unpin(t)
 		t.pin = oldest
-		w.held(oldest).pins++
+		w.fileInfo(oldest).pins++
 	}
 }
 
 func (w *Writer) unpin(t *track) {
 	if t.pin != 0 {
-		w.held(t.pin).pins--
+		w.fileInfo(t.pin).pins--
 		t.pin = 0
 	}
 }
 
-// held returns a file by its number.
-func (w *Writer) held(number uint64) *held { return &w.files[number-w.files[0].number] }
+// fileInfo returns a file by its number.
+func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.files[0].number] }
 
 // Room is how many bytes may still be written before ErrFull. A worker refuses
 // clients while it is scarce: what has entered a log can no longer be refused.
 func (w *Writer) Room() int64 { return max(0, w.limit-w.total) }
 
-// Bytes is what the files of the sequence take.
-func (w *Writer) Bytes() int64 { return w.total }
-
 // Close releases the files and leaves them where they are.
 func (w *Writer) Close() {
-	for _, f := range append(w.left, w.current, w.spare) {
+	for _, f := range append(w.unsynced, w.current, w.spare) {
 		if f != nil {
 			f.close()
 		}
 	}
-	w.left, w.current, w.spare = nil, nil, nil
+	w.unsynced, w.current, w.spare = nil, nil, nil
 }
 
 // hasHard says whether a frame carries a hard state.

@@ -46,7 +46,7 @@ func TestAReplicaGoesOnWhereItsProcessWasKilled(t *testing.T) {
 }
 
 // An image of several pieces, in one write that is larger than the buffer kept.
-func TestAGreatLogComesBackFromItsImage(t *testing.T) {
+func TestALargeLogIsRecoveredFromItsImage(t *testing.T) {
 	s := newStore(t, 1<<20, 64<<20)
 	log := newLog(1)
 	log.Append(hardState(term1, 0, 10), entries(11, 60, term1, 100<<10))
@@ -134,7 +134,7 @@ func TestAnIdleReplicaIsMovedOutOfTheOldestFile(t *testing.T) {
 			turn(idle.Image())
 		}
 	}
-	if bytes := s.writer.Bytes(); bytes > 48<<10 {
+	if bytes := s.writer.total; bytes > 48<<10 {
 		t.Fatalf("after 1000 turns the files take %d bytes", bytes)
 	}
 	s.kill()

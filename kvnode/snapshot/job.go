@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Header says whose state goes to whom.
+// Header describes a snapshot, its sender and its receiver.
 type Header struct {
 	Shard      ident.ShardID
 	Generation uint32
@@ -22,29 +22,29 @@ type Header struct {
 	Message raftpb.Message
 	// Bytes is what the sender expects to send.
 	Bytes uint64
-	// Wanted says that To has not acted yet and begins with the state.
+	// Wanted means that To has not started yet and is initialized from this snapshot.
 	Wanted bool
 	// Level is the feature level of the state (L6).
 	Level level.Level
 }
 
-// Job is a state to send. Who carries it releases the view and calls Done, once.
+// Job is a snapshot to send. Its owner calls End once.
 type Job struct {
 	Header
 	View engine.View
-	// Done says how it ended; nil: it was installed.
+	// Done receives the result; nil means installed.
 	Done func(error)
-	// Sent counts the bytes on their way so far, of about Total.
+	// Sent counts the bytes sent so far; Total is an estimate.
 	Sent, Total atomic.Uint64
 }
 
-// End ends a job.
+// End releases the view and reports the result.
 func (j *Job) End(err error) {
 	j.View.Release()
 	j.Done(err)
 }
 
-// wire is what travels of a header, but for the hello.
+// wire encodes the header. The transport adds the hello.
 func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
 	message, err := h.Message.Marshal()
 	if err != nil {
@@ -56,7 +56,7 @@ func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
 	}, nil
 }
 
-// readHeader reads what a store sent, and checks what Raft trusts blindly.
+// readHeader decodes a header and validates the fields that Raft does not check.
 func readHeader(from ident.StoreID, w *peerpb.SnapshotHeader) (Header, error) {
 	h := Header{
 		Shard: ident.ShardID(w.GetShard()), Generation: w.GetGeneration(),
@@ -69,7 +69,7 @@ func readHeader(from ident.StoreID, w *peerpb.SnapshotHeader) (Header, error) {
 	}
 	switch {
 	case m.Type != raftpb.MsgSnap, m.Snapshot == nil, m.Snapshot.Metadata.Index == 0, len(m.Entries) > 0, len(m.Responses) > 0:
-		return h, fmt.Errorf("a snapshot comes with a message that is none: %v", m.Type)
+		return h, fmt.Errorf("a snapshot header has an invalid Raft message: %v", m.Type)
 	case h.From.Store() != from, m.From != uint64(h.From), m.To != uint64(h.To):
 		return h, fmt.Errorf("store %v sends the snapshot of %v to %v", from, h.From, h.To)
 	}

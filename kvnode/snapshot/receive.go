@@ -11,21 +11,21 @@ import (
 
 // Host is the store that receives.
 type Host interface {
-	// Receive says whether a state is welcome, and opens a stage for it.
+	// Receive accepts a snapshot and opens a stage for it, or refuses it.
 	Receive(Header) (Reception, error)
 }
 
-// Reception is one state on its way in. It ends with Finish or Abort.
+// Reception is an incoming snapshot. It ends with Finish or Abort.
 type Reception interface {
 	Take(*peerpb.SnapshotChunk) error
-	// Finish hands a whole state on. Done is called once, with whether the
-	// state was installed, unless the store stops first.
+	// Finish submits the complete snapshot for installation. It calls done once with the result,
+	// unless the store stops first.
 	Finish(done func(installed bool)) error
 	Abort()
 }
 
-// Receive takes the chunks that next returns, until it returns io.EOF, and
-// waits for what becomes of the state.
+// Receive reads chunks from next until io.EOF, then waits until the snapshot is installed or
+// discarded.
 func Receive(ctx context.Context, host Host, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
 	h, err := readHeader(from, header)
 	if err != nil {
@@ -35,7 +35,7 @@ func Receive(ctx context.Context, host Host, from ident.StoreID, header *peerpb.
 	if err != nil {
 		return nil, err
 	}
-	if err := takeAll(r, next); err != nil {
+	if err := receiveChunks(r, next); err != nil {
 		r.Abort()
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func Receive(ctx context.Context, host Host, from ident.StoreID, header *peerpb.
 	}
 }
 
-func takeAll(r Reception, next func() (*peerpb.SnapshotChunk, error)) error {
+func receiveChunks(r Reception, next func() (*peerpb.SnapshotChunk, error)) error {
 	for {
 		chunk, err := next()
 		if errors.Is(err, io.EOF) {

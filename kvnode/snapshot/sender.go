@@ -21,19 +21,17 @@ type Stream interface {
 	Close()
 }
 
-// Config says how states are sent. Open is required.
+// Config configures a Sender. Open is required.
 type Config struct {
 	// Open begins a stream to a store, with the header as its first chunk.
 	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
-	// Senders is how many states may be on their way at once: 2. A further one
-	// is refused, and Raft asks again.
+	// Senders limits concurrent snapshots: 2. Further ones are refused, and Raft retries.
 	Senders int
 	// BytesPerSecond bounds what all of them send together: 64 MiB.
 	BytesPerSecond int64
-	// Patience is how long a stream may stand still, or the receiver may take
-	// to install: 30 s.
-	Patience time.Duration
-	Log      *slog.Logger
+	// IdleTimeout bounds the wait to send one chunk, and for the installation: 30 s.
+	IdleTimeout time.Duration
+	Log         *slog.Logger
 }
 
 func (c Config) withDefaults() Config {
@@ -43,8 +41,8 @@ func (c Config) withDefaults() Config {
 	if c.BytesPerSecond == 0 {
 		c.BytesPerSecond = 64 << 20
 	}
-	if c.Patience == 0 {
-		c.Patience = 30 * time.Second
+	if c.IdleTimeout == 0 {
+		c.IdleTimeout = 30 * time.Second
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -60,18 +58,18 @@ func (c Config) validate() error {
 		return fmt.Errorf("snapshot: %d senders are not in 1..64", c.Senders)
 	case c.BytesPerSecond < 1<<20:
 		return fmt.Errorf("snapshot: %d bytes a second; at least 1 MiB", c.BytesPerSecond)
-	case c.Patience < 0:
-		return fmt.Errorf("snapshot: a patience of %v", c.Patience)
+	case c.IdleTimeout < 0:
+		return fmt.Errorf("snapshot: negative idle timeout %v", c.IdleTimeout)
 	}
 	return nil
 }
 
 // Sender carries jobs over streams, a few at a time.
 type Sender struct {
-	config Config
-	pace   pace
-	ctx    context.Context
-	stop   context.CancelFunc
+	config  Config
+	limiter rateLimiter
+	ctx     context.Context
+	stop    context.CancelFunc
 
 	mu      sync.Mutex
 	running int
@@ -85,13 +83,13 @@ func NewSender(c Config) (*Sender, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	s := &Sender{config: c, pace: pace{rate: c.BytesPerSecond}}
+	s := &Sender{config: c, limiter: rateLimiter{rate: c.BytesPerSecond}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
 
-// Carry takes a job, unless as many as may be are on their way already; then
-// the job stays the caller's.
+// Carry starts a job. At the concurrency limit or after Close it returns false, and the caller
+// still owns the job.
 func (s *Sender) Carry(j *Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,18 +116,18 @@ func (s *Sender) Close() {
 	s.jobs.Wait()
 }
 
-// errUseless says that the receiver did not install what it got.
-var errUseless = errors.New("the receiver had no use for it any more")
+// errNotInstalled says that the receiver did not install what it got.
+var errNotInstalled = errors.New("the receiver no longer needed it")
 
 func (s *Sender) send(j *Job) error {
 	ctx, cancel := context.WithCancelCause(s.ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(s.config.Patience, func() {
-		cancel(fmt.Errorf("the stream stood still for %v", s.config.Patience))
+	late := time.AfterFunc(s.config.IdleTimeout, func() {
+		cancel(fmt.Errorf("the stream made no progress for %v", s.config.IdleTimeout))
 	})
 	defer late.Stop()
 	began := time.Now()
-	err := s.stream(ctx, j, func() { late.Reset(s.config.Patience) })
+	err := s.stream(ctx, j, func() { late.Reset(s.config.IdleTimeout) })
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = cause
 	}
@@ -142,7 +140,7 @@ func (s *Sender) send(j *Job) error {
 	return err
 }
 
-// stream sends one state; alive is called at every step.
+// stream sends one snapshot and calls alive after each chunk.
 func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	source, err := Open(j.View, j.Header, ChunkBytes)
 	if err != nil {
@@ -168,7 +166,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 		if err != nil {
 			return err
 		}
-		if err := s.pace.wait(ctx, len(chunk.Pairs)); err != nil {
+		if err := s.limiter.wait(ctx, len(chunk.Pairs)); err != nil {
 			return err
 		}
 		if err := stream.Send(chunk); errors.Is(err, io.EOF) {
@@ -181,23 +179,23 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	}
 	received, err := stream.Finish()
 	if err == nil && !received.GetInstalled() {
-		err = errUseless
+		err = errNotInstalled
 	}
 	return err
 }
 
-// pace spreads bytes over time, for all senders together.
-type pace struct {
+// rateLimiter limits the combined rate of all jobs.
+type rateLimiter struct {
 	rate int64 // bytes a second
 
 	mu   sync.Mutex
 	next time.Time // when the next bytes may leave
 }
 
-// paceBurst is how far sending may run ahead after a pause.
-const paceBurst = 50 * time.Millisecond
+// maxBurst is how far sending may run ahead after a pause.
+const maxBurst = 50 * time.Millisecond
 
-func (p *pace) wait(ctx context.Context, bytes int) error {
+func (p *rateLimiter) wait(ctx context.Context, bytes int) error {
 	pause := p.reserve(time.Now(), bytes)
 	if pause <= 0 {
 		return ctx.Err()
@@ -211,10 +209,10 @@ func (p *pace) wait(ctx context.Context, bytes int) error {
 }
 
 // reserve returns how long to wait before the bytes may leave.
-func (p *pace) reserve(now time.Time, bytes int) time.Duration {
+func (p *rateLimiter) reserve(now time.Time, bytes int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if earliest := now.Add(-paceBurst); p.next.Before(earliest) {
+	if earliest := now.Add(-maxBurst); p.next.Before(earliest) {
 		p.next = earliest
 	}
 	pause := p.next.Sub(now)

@@ -139,7 +139,7 @@ func TestAStateArrivesAsItWasWhenItWasOpened(t *testing.T) {
 }
 
 // What raft asks for in vain is found before anything is sent.
-func TestAStateOfNoUseIsNotSent(t *testing.T) {
+func TestAnUnusableSnapshotIsNotSent(t *testing.T) {
 	view := state(t, mem.New(mem.Options{}))
 	defer view.Release()
 	for name, h := range map[string]Header{
@@ -191,8 +191,8 @@ func TestADamagedStreamIsNoState(t *testing.T) {
 	}
 }
 
-func TestThePaceHolds(t *testing.T) {
-	p := pace{rate: 1 << 20}
+func TestTheSnapshotRateIsLimited(t *testing.T) {
+	p := rateLimiter{rate: 1 << 20}
 	now, waited := time.Now(), time.Duration(0)
 	for range 64 {
 		pause := p.reserve(now, 64<<10)
@@ -205,7 +205,7 @@ func TestThePaceHolds(t *testing.T) {
 }
 
 // What came of the writes of one entry is one pair, and the values that were there
-// before are part of it: many small commands can make it great.
+// before are part of it: many small commands can make it large.
 func TestNoChunkIsGreaterThanAStreamAccepts(t *testing.T) {
 	e := mem.New(mem.Options{})
 	view := state(t, e)

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// ChunkBytes ends a chunk on the wire. A pair is at most a little over 4 MiB,
-// so no chunk comes near what a stream accepts.
+// ChunkBytes is the target size of a chunk. A pair is at most a little over 4 MiB, so chunks
+// stay well below the message limit.
 const ChunkBytes = 256 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -30,9 +30,9 @@ type Source struct {
 	limit  int
 }
 
-// Open takes the moment. The metadata becomes that of the data, which may be
-// ahead of what Raft has heard (R25). A chunk ends at so many bytes. It fails
-// if the state is of no use to the receiver.
+// Open takes a point-in-time view. The header gets the metadata of that view, which may be
+// ahead of the index that Raft asked for (R25). Open fails if the receiver could not use the
+// snapshot.
 func Open(view engine.View, h Header, chunkBytes int) (*Source, error) {
 	it, err := view.Export()
 	if err != nil {
@@ -48,7 +48,7 @@ func Open(view engine.View, h Header, chunkBytes int) (*Source, error) {
 	return s, nil
 }
 
-// describe makes the header that of the data.
+// describe fills in the header from the view's applied state.
 func (s *Source) describe() error {
 	state, conf, err := shard.LoadAt(s.it)
 	if err != nil {
@@ -58,9 +58,9 @@ func (s *Source) describe() error {
 	asked := m.Snapshot.Metadata.Index
 	switch {
 	case state.Generation != s.header.Generation:
-		return fmt.Errorf("it is of generation %d, asked for was %d", state.Generation, s.header.Generation)
+		return fmt.Errorf("it has generation %d, not the requested %d", state.Generation, s.header.Generation)
 	case state.Applied.Index < asked:
-		return fmt.Errorf("it stands at %d, asked for was %d", state.Applied.Index, asked)
+		return fmt.Errorf("its applied index %d is below the requested %d", state.Applied.Index, asked)
 	case state.Applied.Term > m.Term:
 		return fmt.Errorf("it holds entries of term %d, and the replica led in term %d", state.Applied.Term, m.Term)
 	case !s.header.Wanted && !slices.Contains(conf.Members(), s.header.To):
@@ -101,7 +101,7 @@ func (s *Source) Next() (*peerpb.SnapshotChunk, error) {
 	return c, nil
 }
 
-// Close lets go of the moment.
+// Close releases the iterator.
 func (s *Source) Close() { s.it.Close() }
 
 func appendPair(b, key, value []byte) []byte {

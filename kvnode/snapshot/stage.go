@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Stage gathers a state that is no replica's yet. Not safe for concurrent use.
+// Stage imports a snapshot into a new space. Not safe for concurrent use.
 type Stage struct {
 	header Header
 	to     engine.Importer
@@ -30,7 +30,7 @@ func Begin(e engine.Engine, h Header) (*Stage, error) {
 func (s *Stage) Take(c *peerpb.SnapshotChunk) error {
 	switch {
 	case s.whole:
-		return errors.New("a chunk comes behind the end of a snapshot")
+		return errors.New("a chunk follows the end of a snapshot")
 	case c.GetHeader() != nil:
 		return errors.New("a second header in a snapshot")
 	case c.GetEnd() != nil:
@@ -53,7 +53,7 @@ func (s *Stage) Take(c *peerpb.SnapshotChunk) error {
 	return nil
 }
 
-// end compares what came with what was sent.
+// end compares the received totals with the sender's.
 func (s *Stage) end(e *peerpb.SnapshotEnd) error {
 	if e.GetPairs() != s.total.Pairs || e.GetBytes() != s.total.Bytes || e.GetSum() != s.total.Sum {
 		return fmt.Errorf("a snapshot of %d pairs, %d bytes arrived with %d pairs, %d bytes, or in another order",
@@ -63,13 +63,13 @@ func (s *Stage) end(e *peerpb.SnapshotEnd) error {
 	return nil
 }
 
-// Bytes is how much has come.
+// Bytes returns the bytes received so far.
 func (s *Stage) Bytes() uint64 { return s.total.Bytes }
 
-// Finish makes a space of what came; durable on return. Nobody names it.
+// Finish creates the space, durably. No replica refers to it yet.
 func (s *Stage) Finish() (engine.Space, error) {
 	if !s.whole {
-		return 0, errors.New("a snapshot ends before its end")
+		return 0, errors.New("a snapshot is truncated")
 	}
 	space, err := s.to.Finish()
 	if err != nil {
@@ -78,5 +78,5 @@ func (s *Stage) Finish() (engine.Space, error) {
 	return space, nil
 }
 
-// Abort gives up what came. After Finish it has no effect.
+// Abort discards the received data. After Finish it has no effect.
 func (s *Stage) Abort() { s.to.Abort() }

@@ -108,11 +108,11 @@ func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 // syncDisk syncs the log and the state. A log on disk needs no tails.
 func (s *Store) syncDisk() error {
 	for _, w := range s.workers {
-		u := w.logs.writer.Unkept()
+		u := w.logs.writer.PendingSync()
 		if err := u.Sync(); err != nil {
 			return err
 		}
-		w.logs.writer.Kept(u)
+		w.logs.writer.MarkSynced(u)
 	}
 	return s.config.Engine.Sync()
 }

@@ -22,7 +22,7 @@ type logSyncer struct {
 
 // logSync is a sync in progress and the events that wait for it. A worker has at most one.
 type logSync struct {
-	pending   *segment.Unkept
+	pending   *segment.PendingSync
 	afterSync []event
 }
 
@@ -46,7 +46,7 @@ func (k *logSyncer) runOnce() {
 
 // handle marks the log persisted up to where it was when the sync began.
 func (e *logSync) handle(w *worker) {
-	w.logs.writer.Kept(e.pending)
+	w.logs.writer.MarkSynced(e.pending)
 	w.logs.syncing = false
 	for _, each := range e.afterSync {
 		each.handle(w)
@@ -68,7 +68,7 @@ func (w *worker) startLogSync() {
 		return
 	}
 	w.logSyncer.syncing.begin()
-	w.logSyncer.jobs.post(&logSync{w.logs.writer.Unkept(), w.logs.afterSync})
+	w.logSyncer.jobs.post(&logSync{w.logs.writer.PendingSync(), w.logs.afterSync})
 	w.logs.afterSync, w.logs.syncing = nil, true
 }
 

@@ -16,12 +16,11 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// MaxFrameBytes is the greatest frame that a stream accepts. A single message
-// beyond it can never be sent.
+// MaxFrameBytes is the largest frame that a stream accepts. A larger message is dropped.
 const MaxFrameBytes = callstream.MaxMessageBytes
 
-// Life is one process life of a store (RECOVERY R1). Boots count up; the nonce
-// tells apart two processes that claim one boot.
+// Life identifies one run of a store's process (R1). Boots count up; the nonce distinguishes
+// two processes that claim the same boot.
 type Life struct {
 	Boot  ident.Boot
 	Nonce uint64
@@ -30,16 +29,15 @@ type Life struct {
 // String writes the form people see, such as boot 4 (nonce 00000000deadbeef).
 func (l Life) String() string { return fmt.Sprintf("boot %d (nonce %016x)", l.Boot, l.Nonce) }
 
-// Config says who speaks, to whom messages go, and within which bounds.
-// Cluster, Store, Life and Host are required.
+// Config holds the store's identity and the transport's limits. Cluster, Store, Life and Host
+// are required.
 type Config struct {
 	Cluster ident.ClusterID
 	Store   ident.StoreID
 	Life    Life
 	Host    Host
 
-	// Known is what former lives of this store remembered of the others, see
-	// Host.Remember.
+	// Known holds the peers' boots that Host.Remember persisted in earlier runs.
 	Known map[ident.StoreID]Life
 
 	// Newest is the highest feature level that this store reports: level.Newest.
@@ -52,15 +50,13 @@ type Config struct {
 	// 32 MiB. More is dropped.
 	QueueMessages int
 	QueueBytes    int
-	// FrameBytes ends a frame: 4 MiB. A greater message travels alone.
+	// FrameBytes is the target size of a frame: 4 MiB. A larger message is sent alone.
 	FrameBytes int
 
-	// ReconnectMin and ReconnectMax bound the pause before a broken stream is
-	// opened again: 50 ms, doubling up to 2 s, each with a random half more or
-	// less. While a store is not connected, messages for it are dropped.
+	// ReconnectMin and ReconnectMax bound the reconnect backoff: 50 ms, doubling up to 2 s, with
+	// 50 % jitter. Messages for a disconnected store are dropped.
 	ReconnectMin, ReconnectMax time.Duration
-	// HandshakeTimeout bounds connecting and being welcomed, and on the other
-	// side waiting for the hello: 10 s.
+	// HandshakeTimeout bounds dialing and the handshake, on both sides: 10 s.
 	HandshakeTimeout time.Duration
 
 	// Credentials protect the streams that this store opens; nil is plain TCP.

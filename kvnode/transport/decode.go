@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// inbound is a frame that was received. It reads itself for vtcodec, and goes
-// on in its slice from frame to frame.
+// inbound is a received frame. It decodes itself for vtcodec and reuses its slice.
 type inbound struct {
 	envelopes []Envelope
 	bytes     int // of the frame
@@ -22,7 +21,7 @@ var errLateHello = errors.New("a second hello")
 
 // UnmarshalVT reads a frame. It keeps nothing of the buffer.
 func (f *inbound) UnmarshalVT(from []byte) error {
-	clear(f.envelopes) // let go of the former frame's entries
+	clear(f.envelopes) // release the previous frame's entries
 	f.envelopes, f.bytes = f.envelopes[:0], len(from)
 	return fields(from, func(tag uint64, v value) error {
 		switch tag {
@@ -58,7 +57,7 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Sleep = v.number != 0
 		case envelopeDead:
 			if v.number == 0 {
-				return errors.New("a store 0 among those that are not heard")
+				return errors.New("store ID 0 in the list of unresponsive stores")
 			}
 			e.Dead = append(e.Dead, ident.StoreID(v.number))
 		case envelopeNonce:
@@ -85,7 +84,7 @@ const (
 	messageResponses = 14<<3 | uint64(protowire.BytesType)
 )
 
-// readMessage reads a Raft message and checks what etcd-raft trusts blindly.
+// readMessage decodes a Raft message and validates the fields that etcd-raft does not check.
 func readMessage(from []byte, m *raftpb.Message) error {
 	entries := 0
 	err := fields(from, func(tag uint64, _ value) error {

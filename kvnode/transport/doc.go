@@ -1,14 +1,12 @@
 // Package transport carries Raft messages between stores.
 //
-// To every other store there is one sender: a goroutine, a bounded queue and
-// one stream of internal/hop. What the workers hand over while a frame is being written
-// travels together in the next one, so a turn's messages for one store leave
-// in one frame. Nothing here waits for a peer: a full queue drops, and Raft
-// sends again.
+// Each peer has one sender: a goroutine, a bounded queue and a stream of internal/hop.
+// Messages queued while a frame is being written are batched into the next frame. Send never
+// waits for a peer: a full queue drops messages, and Raft retransmits.
 //
-// A stream begins with a handshake (RECOVERY R1): the sender says which life
-// of which store it is, the receiver refuses a life older than one it has seen
-// and answers with its own, which the sender judges by the same rule.
+// A stream begins with a handshake (R1, handshake.go): the sender's hello and the receiver's
+// welcome each carry store ID, boot and nonce. Both sides refuse a boot older than one that
+// they have seen.
 //
 //	goroutine              owns                       reached by
 //	sender (per peer)      its stream and backoff     queue
@@ -17,7 +15,7 @@
 //	reader (per snapshot)  what the host gathers      ends with the stream
 //	listener (snapshot out) the answer                ends with the stream
 //
-// The package knows neither shards nor RawNodes: it checks who speaks and to
-// whom, and the host drops what is not for a running replica (RECOVERY R5). It
-// imports proto and internal, nothing else of ours.
+// The package checks sender and recipient; the host drops messages for replicas that are not
+// running (R5). Of this module it imports only proto and internal. To add a field to Envelope,
+// edit peer.proto, frame.go and decode.go.
 package transport

@@ -17,7 +17,7 @@ func TestMessagesArriveWholeAndInOrder(t *testing.T) {
 	one.welcomed(t, two)
 
 	sent := []transport.Envelope{
-		appending(1, 2, 42, 200), beat(1, 2, 43),
+		appending(1, 2, 42, 200), heartbeat(1, 2, 43),
 		envelope(1, 2, raftpb.Message{Type: raftpb.MsgHeartbeatResp, Term: 7, Context: []byte("read round")}),
 		envelope(1, 2, raftpb.Message{Type: raftpb.MsgAppResp, Term: 7, Index: 9, Reject: true, RejectHint: 4}),
 	}
@@ -58,7 +58,7 @@ func TestMessagesGatherWhileTheStreamIsBusy(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	one.knows(two)
 	for i := range uint64(100) {
-		one.Send(2, []transport.Envelope{beat(1, 2, i)})
+		one.Send(2, []transport.Envelope{heartbeat(1, 2, i)})
 	}
 	two.serve()
 
@@ -81,7 +81,7 @@ func TestFramesAreCutAtTheirBound(t *testing.T) {
 	for i := range uint64(20) {
 		turn = append(turn, appending(1, 2, i+1, 3_000))
 	}
-	turn = append(turn, appending(1, 2, 21, 50_000), beat(1, 2, 0))
+	turn = append(turn, appending(1, 2, 21, 50_000), heartbeat(1, 2, 0))
 	one.Send(2, turn)
 	two.host.messages(t, len(turn))
 
@@ -96,14 +96,14 @@ func TestFramesAreCutAtTheirBound(t *testing.T) {
 
 // A message of almost 16 MiB passes, a greater one is dropped before it can
 // break the stream for the others.
-func TestTheGreatestMessage(t *testing.T) {
+func TestTheLargestMessage(t *testing.T) {
 	one, two := start(t, 1), start(t, 2)
 	one.knows(two)
 	one.welcomed(t, two)
 
 	const fits = transport.MaxFrameBytes - 128
 	dropped := one.Send(2, []transport.Envelope{
-		appending(1, 2, 1, fits), appending(1, 2, 2, transport.MaxFrameBytes), beat(1, 2, 3),
+		appending(1, 2, 1, fits), appending(1, 2, 2, transport.MaxFrameBytes), heartbeat(1, 2, 3),
 	})
 	if dropped != 1 {
 		t.Fatalf("%d messages were dropped, want the too large one", dropped)
@@ -144,17 +144,17 @@ func TestAQueueIsBoundedInBytes(t *testing.T) {
 	one, two := start(t, 1, func(c *transport.Config) { c.QueueBytes = transport.MaxFrameBytes }), newNode(t, 2)
 	one.knows(two)
 
-	great := appending(1, 2, 1, transport.MaxFrameBytes-1024)
-	if dropped := one.Send(2, []transport.Envelope{great, great, beat(1, 2, 1)}); dropped != 1 {
-		t.Fatalf("dropped %d, want the second great one", dropped)
+	large := appending(1, 2, 1, transport.MaxFrameBytes-1024)
+	if dropped := one.Send(2, []transport.Envelope{large, large, heartbeat(1, 2, 1)}); dropped != 1 {
+		t.Fatalf("dropped %d, want the second large one", dropped)
 	}
 	two.serve()
 	two.host.messages(t, 2)
 	one.sent(t, "messages_total", 2)
 
 	// What left no longer counts.
-	if dropped := one.Send(2, []transport.Envelope{beat(1, 2, 2), great}); dropped != 0 {
-		t.Fatal("the emptied queue dropped the great message")
+	if dropped := one.Send(2, []transport.Envelope{heartbeat(1, 2, 2), large}); dropped != 0 {
+		t.Fatal("the emptied queue dropped the large message")
 	}
 	two.host.messages(t, 4)
 }
@@ -179,10 +179,10 @@ func TestAStuckReceiverDoesNotBlockTheSender(t *testing.T) {
 	}
 }
 
-func TestNobodyListensToAStoreWithoutAddress(t *testing.T) {
+func TestMessagesForAStoreWithoutAddressAreDropped(t *testing.T) {
 	one := start(t, 1)
 	if dropped := one.Send(9, beats(1, 9, 3)); dropped != 3 {
-		t.Fatalf("dropped %d of 3 messages to a store nobody has named", dropped)
+		t.Fatalf("dropped %d of 3 messages to a store without an address", dropped)
 	}
 	one.SetStores(map[ident.StoreID]string{1: one.address})
 	if peers := one.Peers(); len(peers) != 0 {
@@ -197,13 +197,13 @@ func TestWhatAReceiverDrops(t *testing.T) {
 	one.knows(two)
 	one.welcomed(t, two)
 
-	misrouted := beat(1, 3, 1) // for store 3
-	pretended := beat(3, 2, 2) // in the name of store 3
-	renamed := beat(1, 2, 3)   // the message itself names another addressee
+	misrouted := heartbeat(1, 3, 1) // for store 3
+	pretended := heartbeat(3, 2, 2) // in the name of store 3
+	renamed := heartbeat(1, 2, 3)   // the message itself names another addressee
 	renamed.Message.To = uint64(ident.NewPeerID(2, 1, 2))
-	signed := beat(1, 2, 4) // and another sender
+	signed := heartbeat(1, 2, 4) // and another sender
 	signed.Message.From = uint64(peer(3))
-	one.Send(2, []transport.Envelope{misrouted, pretended, renamed, signed, beat(1, 2, 5)})
+	one.Send(2, []transport.Envelope{misrouted, pretended, renamed, signed, heartbeat(1, 2, 5)})
 
 	if got := two.host.messages(t, 1); got[0].Message.Commit != 5 {
 		t.Fatalf("message %d was delivered", got[0].Message.Commit)

@@ -8,9 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Tags of peer.proto: field number and wire type. A peerpb.Frame would hold
-// every message once more, marshalled; outbound and inbound write and read the
-// same bytes without it.
+// Tags of peer.proto: field number and wire type. outbound and inbound use the encoding of
+// peerpb.Frame directly, which saves a copy of every message.
 const (
 	frameHello     = 1<<3 | uint64(protowire.BytesType)
 	frameEnvelopes = 2<<3 | uint64(protowire.BytesType)
@@ -31,16 +30,16 @@ const (
 // frameOverhead is more than a frame adds to the size of its only envelope.
 const frameOverhead = 16
 
-// mayTravel tells which envelopes cross the wire.
-func mayTravel(e *Envelope) bool {
-	return e.Join || e.Want || e.Sleep || e.Nonce != 0 || travels(e.Message.Type)
+// sendable tells which envelopes cross the wire.
+func sendable(e *Envelope) bool {
+	return e.Join || e.Want || e.Sleep || e.Nonce != 0 || sendableType(e.Message.Type)
 }
 
-// travels tells which messages cross the wire. The rest is local to a store or
-// must not be forwarded: proposals would be applied twice (RECOVERY R11), read
+// sendableType tells which messages cross the wire. The rest is local to a store or
+// must not be forwarded: proposals would be applied twice (R11), read
 // rounds answer a deposed leader (R12), and a snapshot may reach Raft only
 // together with the state that it stands for (R25).
-func travels(t raftpb.MessageType) bool {
+func sendableType(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgAppResp,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp,

@@ -13,11 +13,10 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// format is the version of hello, welcome and frames. A greater one is refused
-// by name.
+// format is the version of hello, welcome and frames. A newer one is refused.
 const format = 1
 
-// Refused is a store's no to another one's hello or welcome.
+// Refused is the error of a rejected handshake.
 type Refused struct {
 	Reason peerpb.Refusal
 	Text   string
@@ -70,9 +69,8 @@ func (c *Config) welcome() *peerpb.Welcome {
 	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, NewestLevel: uint32(c.Newest)}
 }
 
-// judge says whether this store may listen to the sender of h, as far as h
-// itself tells. Whether its life is the newest one is for lives to say.
-func (c *Config) judge(h *peerpb.Hello) error {
+// checkHello validates the fields of h. lives.admit checks that its boot is the newest.
+func (c *Config) checkHello(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	switch {
 	case h.GetFormat() > format:
@@ -94,8 +92,8 @@ func (c *Config) judge(h *peerpb.Hello) error {
 	return validLife(from, lifeOf(h.GetBoot(), h.GetNonce()))
 }
 
-// judgeWelcome says whether the store that answered is the one that was meant.
-func (c *Config) judgeWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
+// checkWelcome says whether the store that answered is the one that was meant.
+func (c *Config) checkWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
 	if ident.StoreID(w.GetStore()) != meant {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE, "store %d answers where store %d should be", w.GetStore(), meant)
 	}
@@ -122,40 +120,40 @@ func validLife(store ident.StoreID, l Life) error {
 
 func lifeOf(boot, nonce uint64) Life { return Life{Boot: ident.Boot(boot), Nonce: nonce} }
 
-// lives remembers the newest life seen of every store (RECOVERY R1).
+// lives holds the newest boot seen of every store (R1).
 type lives struct {
 	remember func(ident.StoreID, Life) error
 
-	// turn holds a token: whoever took it owns known. A channel and not a
-	// mutex, because remember writes to a disk.
-	turn  chan struct{}
+	// The token in lock guards known. It is a channel so that a wait can be cancelled: remember
+	// writes to disk.
+	lock  chan struct{}
 	known map[ident.StoreID]Life
 }
 
 func newLives(known map[ident.StoreID]Life, remember func(ident.StoreID, Life) error) *lives {
-	l := &lives{remember: remember, turn: make(chan struct{}, 1), known: map[ident.StoreID]Life{}}
+	l := &lives{remember: remember, lock: make(chan struct{}, 1), known: map[ident.StoreID]Life{}}
 	for store, life := range known {
 		l.known[store] = life
 	}
-	l.turn <- struct{}{}
+	l.lock <- struct{}{}
 	return l
 }
 
-// admit refuses a life that another has outlived, or that shares its boot with
-// another process. A newer life is remembered before it is admitted.
+// admit refuses a stale boot, or a second process with the same boot. It persists a newer boot
+// before admitting it.
 func (l *lives) admit(ctx context.Context, store ident.StoreID, life Life) error {
 	select {
-	case <-l.turn:
+	case <-l.lock:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { l.turn <- struct{}{} }()
+	defer func() { l.lock <- struct{}{} }()
 	newest, seen := l.known[store]
 	switch {
 	case seen && life == newest:
 		return nil
 	case seen && life.Boot < newest.Boot:
-		return outlived(store, life, newest)
+		return staleBoot(store, life, newest)
 	case seen && life.Boot == newest.Boot:
 		return refuse(peerpb.Refusal_REFUSAL_SECOND_NONCE,
 			"store %d comes with boot %d a second time: its data directory was copied and both are running", store, life.Boot)
@@ -167,7 +165,7 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, life Life) error
 	return nil
 }
 
-func outlived(store ident.StoreID, life, newest Life) error {
+func staleBoot(store ident.StoreID, life, newest Life) error {
 	return refuse(peerpb.Refusal_REFUSAL_STALE_BOOT,
 		"store %d comes with boot %d, but boot %d has been seen: its data directory is an old copy", store, life.Boot, newest.Boot)
 }

@@ -115,7 +115,7 @@ func TestANewerFormatIsRefusedByName(t *testing.T) {
 	}
 }
 
-func TestAHelloThatNamesNobody(t *testing.T) {
+func TestAHelloWithoutAValidIdentityIsRefused(t *testing.T) {
 	two := start(t, 2)
 	for name, frame := range map[string]*peerpb.Frame{
 		"no hello":       {},
@@ -155,7 +155,7 @@ func TestTheWelcomeIsJudgedToo(t *testing.T) {
 	}
 }
 
-// impostor welcomes whoever comes as a store that it is not.
+// impostor accepts every handshake under a wrong store ID.
 type impostor struct {
 	peerpb.UnimplementedPeersServer
 }
@@ -186,7 +186,7 @@ func TestAnImpostorIsNotSpokenTo(t *testing.T) {
 
 // A life that could not be remembered is not welcomed: after a restart it
 // would have been forgotten.
-func TestNoWelcomeWithoutMemory(t *testing.T) {
+func TestAHandshakeFailsIfTheBootCannotBePersisted(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	two.host.forget = errors.New("disk full")
 	two.serve()
@@ -289,7 +289,7 @@ func talk(t *testing.T, to *node, h *peerpb.Hello) conversation {
 // sendBeat sends what store 1 could say to store 2.
 func sendBeat(t *testing.T, stream conversation, number uint64) {
 	t.Helper()
-	sendRaw(t, stream, beat(1, 2, number))
+	sendRaw(t, stream, heartbeat(1, 2, number))
 }
 
 // sendRaw sends an envelope past the checks of a sender.

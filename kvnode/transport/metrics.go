@@ -5,15 +5,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// drop is why a message went no further.
+// drop is the reason for dropping a message.
 type drop int
 
 const (
-	kept            drop = iota
+	notDropped      drop = iota
 	dropFull             // the queue holds its maximum
 	dropUnreachable      // the store is not connected, or the stream broke
-	dropNoAddress        // nobody said where the store is
-	dropTooLarge         // greater than any frame
+	dropNoAddress        // the store's address is unknown
+	dropTooLarge         // larger than any frame
 	dropType             // a kind of message that does not cross the wire
 	dropAddress          // it does not come from the store that sent it, or is not for us
 	dropReasons
@@ -23,7 +23,7 @@ func (d drop) String() string {
 	return [dropReasons]string{"", "queue_full", "unreachable", "no_address", "too_large", "type", "address"}[d]
 }
 
-// meter counts what passes. Made without a registry it counts for nobody.
+// meter holds the transport's metrics. Without a registry they are not exported.
 type meter struct {
 	framesSent, messagesSent, bytesSent             prometheus.Counter
 	framesReceived, messagesReceived, bytesReceived prometheus.Counter
@@ -58,7 +58,7 @@ func newMeter(registry prometheus.Registerer) *meter {
 		}),
 		sessions: f.NewCounter(prometheus.CounterOpts{
 			Namespace: "miruvor", Subsystem: "transport", Name: "sessions_total",
-			Help: "Streams to other stores that were welcomed; beyond one for each store these are reconnects.",
+			Help: "Streams established to other stores; beyond one for each store these are reconnects.",
 		}),
 		refused: f.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "miruvor", Subsystem: "transport", Name: "refused_total",

@@ -2,10 +2,10 @@ package transport
 
 import "sync"
 
-// queue holds what waits for one store. Workers push, the sender takes all.
+// queue holds the messages for one store. Workers push, and the sender pops all.
 //
-// Invariant: count and bytes cover what is queued and what was taken but not
-// settled, and pass the bounds by no message, or by one that came alone.
+// Invariant: count and bytes cover the queued messages and those popped but not released. Only
+// a single message in an empty queue may exceed the bounds.
 type queue struct {
 	maxCount, maxBytes int
 	meter              *meter
@@ -29,14 +29,13 @@ func newQueue(maxCount, maxBytes int, m *meter) *queue {
 	return &queue{maxCount: maxCount, maxBytes: maxBytes, meter: m, filled: make(chan struct{}, 1)}
 }
 
-// push queues what may be sent and has room, and returns how many it dropped.
-// The newest are dropped, not the oldest: what waits is already the older part
-// of a sequence that is useless with a gap.
+// push queues the sendable messages that fit, and returns how many it dropped. It drops the
+// newest, because appends after a gap would be useless.
 func (q *queue) push(envelopes []Envelope) (dropped int) {
 	var drops [dropReasons]int
 	q.mu.Lock()
 	for i := range envelopes {
-		if why := q.add(&envelopes[i]); why != kept {
+		if why := q.add(&envelopes[i]); why != notDropped {
 			drops[why]++
 			dropped++
 		}
@@ -58,7 +57,7 @@ func (q *queue) add(e *Envelope) drop {
 	if q.shut {
 		return dropUnreachable
 	}
-	if !mayTravel(e) {
+	if !sendable(e) {
 		return dropType
 	}
 	size := sizeOf(e)
@@ -71,11 +70,11 @@ func (q *queue) add(e *Envelope) drop {
 	q.waiting = append(q.waiting, outgoing{*e, size})
 	q.count++
 	q.bytes += size
-	return kept
+	return notDropped
 }
 
-// take returns all that waits and goes on in the spare.
-func (q *queue) take(spare []outgoing) []outgoing {
+// popAll returns all queued messages and reuses spare for the next ones.
+func (q *queue) popAll(spare []outgoing) []outgoing {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	taken := q.waiting
@@ -83,8 +82,8 @@ func (q *queue) take(spare []outgoing) []outgoing {
 	return taken
 }
 
-// settle says that taken messages left and no longer count.
-func (q *queue) settle(sent []outgoing) {
+// release returns the capacity of sent messages to the queue.
+func (q *queue) release(sent []outgoing) {
 	bytes := 0
 	for i := range sent {
 		bytes += sent[i].size
@@ -102,7 +101,7 @@ func (q *queue) open() {
 	q.shut = false
 }
 
-// discard drops what waits or was taken, and all that comes until open.
+// discard drops queued and popped messages, and all new ones until open.
 func (q *queue) discard() {
 	q.mu.Lock()
 	lost := q.count

@@ -71,7 +71,7 @@ func (t *Transport) start(f func()) bool {
 	return true
 }
 
-// receive is the life of a stream, from the hello to its end.
+// receive runs the handshake and reads the stream to its end.
 func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -99,18 +99,18 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 
 // admit answers a hello with nil or the reason to end the stream.
 func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) error {
-	err := t.config.judge(h)
+	err := t.config.checkHello(h)
 	if err == nil {
 		err = t.lives.admit(stream.Context(), in.from, in.life)
 	}
 	if err == nil {
-		err = t.enter(in)
+		err = t.replaceStream(in)
 	}
 	t.noteRefusal(in.from, err)
 	return err
 }
 
-// maxNoted bounds the memory for what strangers were refused for.
+// maxNoted bounds the refusals remembered to suppress repeated log lines.
 const maxNoted = 1024
 
 // noteRefusal logs a refusal once, until the store is refused for another
@@ -137,15 +137,15 @@ func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 	t.config.Log.Warn("stream of a store refused", "peer", uint64(from), "error", err)
 }
 
-// enter makes the stream the only one of its store, and returns when the one
-// before delivers no more. A later life may have entered since the lives were
-// asked.
-func (t *Transport) enter(in *incoming) error {
+// replaceStream makes in the only stream from its store, and waits until the previous one
+// stops delivering. It checks the boot again: a later one may have connected since
+// lives.admit.
+func (t *Transport) replaceStream(in *incoming) error {
 	t.mu.Lock()
 	former := t.inbound[in.from]
 	if former != nil && former.life.Boot > in.life.Boot {
 		t.mu.Unlock()
-		return outlived(in.from, in.life, former.life)
+		return staleBoot(in.from, in.life, former.life)
 	}
 	t.inbound[in.from] = in
 	if former != nil {
@@ -173,20 +173,20 @@ func (t *Transport) read(stream serverStream, in *incoming) error {
 			return nil
 		default:
 		}
-		if admitted := t.sift(in.from, frame.envelopes); len(admitted) > 0 {
+		if admitted := t.filter(in.from, frame.envelopes); len(admitted) > 0 {
 			t.config.Host.Deliver(in.from, admitted)
 		}
 	}
 }
 
-// sift keeps, in place, what the store may say to this one.
-func (t *Transport) sift(from ident.StoreID, envelopes []Envelope) []Envelope {
+// filter removes, in place, envelopes with a forbidden type or a wrong address.
+func (t *Transport) filter(from ident.StoreID, envelopes []Envelope) []Envelope {
 	var drops [dropReasons]int
 	admitted := envelopes[:0]
 	for i := range envelopes {
 		e := &envelopes[i]
 		switch {
-		case !mayTravel(e):
+		case !sendable(e):
 			drops[dropType]++
 		case e.From.Store() != from, e.To.Store() != t.config.Store,
 			e.Message.From != uint64(e.From), e.Message.To != uint64(e.To):

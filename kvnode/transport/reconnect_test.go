@@ -23,7 +23,7 @@ func TestAPeerRestartsWithAHigherBoot(t *testing.T) {
 	two = restart(t, two, boot(2, 20))
 	one.host.until(t, "the second welcome", func() bool { return one.host.welcomes[2] == 2 })
 	if one.host.unreachable[2] == 0 {
-		t.Error("nobody was told that the stream broke")
+		t.Error("the host was not told that the stream broke")
 	}
 	if life, _ := one.Handshaken(2); life != (transport.Life{Boot: 2, Nonce: 20}) {
 		t.Errorf("store 2 welcomed in %v", life)
@@ -36,7 +36,7 @@ func TestAPeerRestartsWithAHigherBoot(t *testing.T) {
 }
 
 // After a later life, the former one is refused, be it a sender or a receiver.
-func TestAnOutlivedLifeStaysOut(t *testing.T) {
+func TestAStaleBootIsRefused(t *testing.T) {
 	one, two := start(t, 1), start(t, 2, boot(2, 20))
 	two.knows(one)
 	two.welcomed(t, one)

@@ -203,7 +203,7 @@ func boot(b ident.Boot, nonce uint64) configure {
 	return func(c *transport.Config) { c.Life = transport.Life{Boot: b, Nonce: nonce} }
 }
 
-// newNode returns a node that listens but does not serve: whoever connects
+// newNode returns a node that listens but does not serve: a peer that connects
 // waits for its welcome.
 func newNode(t testing.TB, id ident.StoreID, changes ...configure) *node {
 	t.Helper()
@@ -321,8 +321,8 @@ func (n *node) sent(t testing.TB, name string, want float64) {
 
 func peer(store ident.StoreID) ident.PeerID { return ident.NewPeerID(store, 1, 1) }
 
-// beat is a heartbeat numbered by its commit index.
-func beat(from, to ident.StoreID, number uint64) transport.Envelope {
+// heartbeat is a heartbeat numbered by its commit index.
+func heartbeat(from, to ident.StoreID, number uint64) transport.Envelope {
 	return envelope(from, to, raftpb.Message{Type: raftpb.MsgHeartbeat, Term: 7, Commit: number})
 }
 
@@ -342,7 +342,7 @@ func envelope(from, to ident.StoreID, m raftpb.Message) transport.Envelope {
 func beats(from, to ident.StoreID, n int) []transport.Envelope {
 	var all []transport.Envelope
 	for i := range n {
-		all = append(all, beat(from, to, uint64(i)))
+		all = append(all, heartbeat(from, to, uint64(i)))
 	}
 	return all
 }

@@ -29,7 +29,7 @@ type sender struct {
 	seen atomic.Pointer[Peer]
 
 	// Owned by the sender's goroutine.
-	spare []outgoing // an empty slice for the queue to go on in
+	spare []outgoing // an empty slice for the queue to reuse
 }
 
 func newSender(t *Transport, store ident.StoreID, address string) *sender {
@@ -58,7 +58,7 @@ func (s *sender) run() {
 		if s.ctx.Err() != nil {
 			return
 		}
-		s.lost(err)
+		s.markDisconnected(err)
 		if welcomed {
 			pause.Reset()
 		}
@@ -70,9 +70,9 @@ func (s *sender) run() {
 	}
 }
 
-// found publishes that the store welcomed this one. The session undoes the
+// markConnected publishes that the store welcomed this one. The session undoes the
 // count of connected stores when it ends.
-func (s *sender) found(life Life, newest level.Level) {
+func (s *sender) markConnected(life Life, newest level.Level) {
 	t := s.transport
 	t.mu.Lock()
 	t.accepted[s.store] = acceptance{life, newest}
@@ -84,9 +84,9 @@ func (s *sender) found(life Life, newest level.Level) {
 	t.config.Host.Answered(s.store, nil)
 }
 
-// lost publishes why there is no stream. It logs a cause once, not at every
+// markDisconnected publishes why there is no stream. It logs a cause once, not at every
 // attempt that fails for it.
-func (s *sender) lost(err error) {
+func (s *sender) markDisconnected(err error) {
 	before := s.seen.Load()
 	now := &Peer{Store: s.store, Address: s.address, Since: before.Since, Trouble: err}
 	if before.Connected {

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// peerRefusal is a no that the other store said, unlike one of our own.
+// peerRefusal is a refusal by the other store, not by this one.
 type peerRefusal struct{ *Refused }
 
 func (p *peerRefusal) Error() string { return "refused by the peer: " + p.Refused.Error() }
@@ -23,19 +23,19 @@ func (p *peerRefusal) Error() string { return "refused by the peer: " + p.Refuse
 // stream is the sending end of Peers.Deliver.
 type stream = grpc.BidiStreamingClient[peerpb.Frame, peerpb.Welcome]
 
-// session opens a stream, introduces this store and writes frames until the
-// stream breaks. It tells whether it came to be welcomed.
+// session opens a stream and writes frames until it breaks. It reports whether the handshake
+// succeeded.
 func (s *sender) session() (welcomed bool, err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	stream, err := s.introduce(ctx, cancel)
+	stream, err := s.handshake(ctx, cancel)
 	if err != nil {
 		return false, err
 	}
 	defer s.transport.meter.connected.Dec()
 
-	// Nothing comes after the welcome but the reason of the end. Without
-	// somebody waiting for it a broken idle stream would go unnoticed.
+	// After the welcome the peer sends only a final status. Wait for it, to detect a broken stream
+	// while idle.
 	var why error
 	broken := make(chan struct{})
 	go func() {
@@ -56,8 +56,8 @@ func (s *sender) peers() peerpb.PeersClient {
 	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials})
 }
 
-// introduce exchanges hello and welcome within the handshake timeout.
-func (s *sender) introduce(ctx context.Context, cancel context.CancelFunc) (stream, error) {
+// handshake exchanges hello and welcome within the handshake timeout.
+func (s *sender) handshake(ctx context.Context, cancel context.CancelFunc) (stream, error) {
 	t := s.transport
 	late := time.AfterFunc(t.config.HandshakeTimeout, cancel)
 	stream, welcome, err := s.exchange(ctx)
@@ -67,14 +67,14 @@ func (s *sender) introduce(ctx context.Context, cancel context.CancelFunc) (stre
 	if err != nil {
 		return nil, err
 	}
-	if err := t.config.judgeWelcome(welcome, s.store); err != nil {
+	if err := t.config.checkWelcome(welcome, s.store); err != nil {
 		return nil, err
 	}
 	life := lifeOf(welcome.GetBoot(), welcome.GetNonce())
 	if err := t.lives.admit(ctx, s.store, life); err != nil {
 		return nil, err
 	}
-	s.found(life, level.Of(welcome.GetNewestLevel()))
+	s.markConnected(life, level.Of(welcome.GetNewestLevel()))
 	return stream, nil
 }
 
@@ -85,7 +85,7 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
-		return nil, nil, fmt.Errorf("say hello: %w", err)
+		return nil, nil, fmt.Errorf("send the handshake: %w", err)
 	}
 	welcome, err := stream.Recv() // also says why a Send met the end
 	if err != nil {
@@ -127,7 +127,7 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 		// One yield lets the workers that are in the middle of a turn add to
 		// this frame.
 		runtime.Gosched()
-		taken := s.queue.take(s.spare)
+		taken := s.queue.popAll(s.spare)
 		err := s.write(stream, taken)
 		if errors.Is(err, io.EOF) {
 			<-broken // and the watcher knows why
@@ -136,7 +136,7 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 		if err != nil {
 			return err
 		}
-		clear(taken) // let go of the entries
+		clear(taken) // release the entries
 		s.spare = taken
 	}
 }
@@ -150,7 +150,7 @@ func (s *sender) write(stream stream, messages []outgoing) error {
 		if err := stream.SendMsg(frame); err != nil {
 			return err
 		}
-		s.queue.settle(frame.envelopes)
+		s.queue.release(frame.envelopes)
 		s.transport.meter.sent(n, frame.SizeVT())
 		messages = messages[n:]
 	}

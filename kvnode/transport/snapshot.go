@@ -16,13 +16,12 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Snapshots travel on a connection of their own: on the stream of the messages
-// a heartbeat would wait behind them. The handshake is the same, but for the
-// welcome: the chunks follow the hello at once.
+// Each snapshot has its own connection, so that it does not delay heartbeats. The handshake
+// has no welcome: the chunks follow the hello at once.
 
-// snapshotPatience is how long a receiver waits for the next chunk, or for the
+// snapshotIdleTimeout is how long a receiver waits for the next chunk, or for the
 // state to be installed.
-const snapshotPatience = 30 * time.Second
+const snapshotIdleTimeout = 30 * time.Second
 
 // SnapshotStream is the sending end of a snapshot.
 type SnapshotStream struct {
@@ -55,13 +54,13 @@ func (t *Transport) OpenSnapshot(ctx context.Context, store ident.StoreID, heade
 	header.Hello = t.config.hello(store)
 	if err := out.Send(&peerpb.SnapshotChunk{Header: header}); err != nil && !errors.Is(err, io.EOF) {
 		out.Close()
-		return nil, fmt.Errorf("say hello: %w", err)
+		return nil, fmt.Errorf("send the handshake: %w", err)
 	}
 	return out, nil
 }
 
-// listen waits for the answer while chunks are sent: a receiver that refuses the rest
-// would go unheard. It ends with the stream.
+// listen waits for the response while chunks are sent, to detect an early refusal. It ends
+// with the stream.
 func (s *SnapshotStream) listen() {
 	received := &peerpb.SnapshotReceived{}
 	err := s.stream.RecvMsg(received)
@@ -86,7 +85,7 @@ func (s *SnapshotStream) Finish() (*peerpb.SnapshotReceived, error) {
 	return a.received, nil
 }
 
-// Close lets go of the connection.
+// Close closes the connection.
 func (s *SnapshotStream) Close() { s.cancel() }
 
 // snapshotServerStream is the receiving end.
@@ -101,7 +100,7 @@ func (r receiver) Snapshot(stream snapshotServerStream) error {
 	if !t.start(func() { ended <- t.receiveSnapshot(stream, &chunks) }) {
 		return errStopping
 	}
-	look := time.NewTicker(snapshotPatience)
+	look := time.NewTicker(snapshotIdleTimeout)
 	defer look.Stop()
 	for before := uint64(0); ; {
 		select {
@@ -112,14 +111,14 @@ func (r receiver) Snapshot(stream snapshotServerStream) error {
 		case <-look.C:
 			now := chunks.Load()
 			if now == before {
-				return status.Errorf(codes.DeadlineExceeded, "nothing came for %v", snapshotPatience)
+				return status.Errorf(codes.DeadlineExceeded, "no snapshot chunk arrived for %v", snapshotIdleTimeout)
 			}
 			before = now
 		}
 	}
 }
 
-// receiveSnapshot is the life of a stream, from the hello to the answer.
+// receiveSnapshot handles one stream, from the hello to the response.
 func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.Uint64) error {
 	next := func() (*peerpb.SnapshotChunk, error) {
 		c, err := stream.Recv()
@@ -135,7 +134,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.
 		return status.Error(codes.InvalidArgument, "a snapshot begins with a header and nothing else")
 	}
 	from := ident.StoreID(header.Hello.GetStore())
-	err = t.config.judge(header.Hello)
+	err = t.config.checkHello(header.Hello)
 	if err == nil {
 		err = t.lives.admit(stream.Context(), from, lifeOf(header.Hello.GetBoot(), header.Hello.GetNonce()))
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Stores that hold the cluster's certificate speak; one without it does not.
-func TestStreamsMayBeProtected(t *testing.T) {
+func TestStreamsOverTLS(t *testing.T) {
 	protected := credentials.NewTLS(tlstest.Certificate(t))
 	use := func(c *transport.Config) { c.Credentials = protected }
 	one, open, two := start(t, 1, use), start(t, 3), newNode(t, 2)

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Envelope is one Raft message with the names that route it, what a new name
-// asks for, a leader's word that its group sleeps, or the beat of a store.
+// Envelope is an addressed Raft message, a request to join or for a snapshot, a quiesce
+// notice, or a store heartbeat.
 type Envelope struct {
 	Shard      ident.ShardID
 	Generation uint32
@@ -25,41 +25,37 @@ type Envelope struct {
 	Message    raftpb.Message
 	// Join says that From asks to join the group, and that there is no message.
 	Join bool
-	// Sleep says that From leads the group and puts it to sleep. Of the message
-	// only term, index and commit count: where To must stand to sleep as well.
+	// Sleep means that the leader From quiesces the group. To quiesces too if it matches the term,
+	// index and commit of Message.
 	Sleep bool
-	// Dead are the stores of members that From did not hear then.
+	// Dead lists the members' stores that were unresponsive when the group quiesced.
 	Dead []ident.StoreID
-	// Nonce, if it is not 0, makes the envelope a beat: the store of From lives,
-	// in the boot of From, and the life with this nonce.
+	// A nonzero Nonce makes the envelope a heartbeat of From's store, with From's boot.
 	Nonce uint64
-	// Clock is the wall clock of a beat's store, in ms since 1970.
+	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
-	// Want says that From needs a state of the generation to begin with, and
-	// that there is no message.
+	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
 }
 
 // Host is the store around the transport. Its methods are called from many
 // goroutines and must not wait for the transport.
 type Host interface {
-	// Deliver hands over what a store sent, in its order and from one goroutine
-	// at a time for each store. The slice is the transport's again when the
-	// call returns; what the messages point to is the host's.
+	// Deliver passes on a store's messages in order, from one goroutine at a time per store. The
+	// transport reuses the slice after the call; the host owns the data that the messages point
+	// to.
 	Deliver(from ident.StoreID, envelopes []Envelope)
-	// Remember keeps a higher life of a store, to be given as Config.Known in
-	// lives to come. The handshake waits for it and fails with it.
+	// Remember persists a peer's newer boot for Config.Known. The handshake waits for it, and
+	// fails if it fails.
 	Remember(store ident.StoreID, life Life) error
-	// Answered says what a store replied to this store's hello: welcome (nil)
-	// or a *Refused. A refusal of the own life means that a later one has been
-	// seen: this process runs on a stale or copied data directory.
+	// Answered reports a peer's reply to this store's hello: nil or a *Refused. A refused boot
+	// means that this process runs on a stale or copied data directory.
 	Answered(store ident.StoreID, err error)
-	// Unreachable says that the stream to a store broke or could not be opened;
-	// what was on its way may be lost. Raft wants to know.
+	// Unreachable reports that the stream to a store broke or could not be opened. Messages in
+	// flight may be lost, which Raft needs to know.
 	Unreachable(store ident.StoreID)
-	// Snapshot takes a state that a store sends: header first, then what next
-	// returns until io.EOF. It is called from many goroutines and ends when
-	// the state is installed or refused, or with ctx.
+	// Snapshot receives a snapshot, reading chunks from next until io.EOF. It returns when the
+	// snapshot is installed or refused, or when ctx ends.
 	Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error)
 }
 
@@ -81,7 +77,7 @@ type Transport struct {
 	goroutine sync.WaitGroup // of the senders and readers
 }
 
-// New returns a transport that speaks to nobody until SetStores. Close it.
+// New returns a transport that has no peers until SetStores. Close it.
 func New(c Config) (*Transport, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -149,9 +145,9 @@ func (t *Transport) Send(store ident.StoreID, envelopes []Envelope) (dropped int
 	return s.queue.push(envelopes)
 }
 
-// Handshaken tells whether a store has welcomed this life, and in which life
-// of its own it did last. It stays true when the stream breaks: that store
-// will not welcome another process of this boot (RECOVERY R1).
+// Handshaken reports whether a peer has accepted this boot, and the peer's boot at the last
+// handshake. It stays true when the stream breaks: that peer will not accept another process
+// with this boot (R1).
 func (t *Transport) Handshaken(store ident.StoreID) (Life, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -283,8 +283,8 @@ func (r *rig) anotherLeads(id ident.StoreID) {
 		if l == nil || l.id != id {
 			return l != nil
 		}
-		heir := r.nodes[id%3+1]
-		l.order(&pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: heir.replica().Peer, ConfIndex: l.replica().ConfIndex}}})
+		transferee := r.nodes[id%3+1]
+		l.order(&pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: transferee.replica().Peer, ConfIndex: l.replica().ConfIndex}}})
 		return false
 	})
 }

@@ -86,7 +86,7 @@ func TestTheNumberOfASpaceIsNeverGivenAgain(t *testing.T) {
 	closed(t, e)
 }
 
-// Whoever took a view before its space was dropped reads on.
+// A view stays readable after its space is dropped.
 func TestAFamilyThatIsReadIsNotEmptied(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1})
 	defer closed(t, e)
@@ -118,61 +118,61 @@ func TestAnOpenStoreEmptiesWhatWasDropped(t *testing.T) {
 	if err := e.DropSpace(created(t, e)); err != nil {
 		t.Fatal(err)
 	}
-	waittest.Until(t, "limbo is empty", func() bool {
+	waittest.Until(t, "no drop is pending", func() bool {
 		e.mu.RLock()
 		defer e.mu.RUnlock()
-		return len(e.limbo) == 0
+		return len(e.pendingDrop) == 0
 	})
 }
 
-func TestLimboIsBounded(t *testing.T) {
+func TestPendingDropsAreBounded(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1})
 	defer closed(t, e)
-	for range maxLimbo + 3 {
+	for range maxPendingDrops + 3 {
 		if err := e.DropSpace(created(t, e)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(e.limbo) != maxLimbo {
-		t.Errorf("%d families lie in limbo, want %d", len(e.limbo), maxLimbo)
+	if len(e.pendingDrop) != maxPendingDrops {
+		t.Errorf("%d drops are pending, want %d", len(e.pendingDrop), maxPendingDrops)
 	}
 }
 
-// Spares come first: whoever has to make one waits for it.
-func TestRelievingMakesSparesAndThenRemoves(t *testing.T) {
+// Spares come first: without one, CreateSpace has to wait.
+func TestSparesAreRefilledBeforeFamiliesAreRemoved(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 2})
 	defer closed(t, e)
 	if err := e.DropSpace(created(t, e)); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []struct{ spares, limbo int }{{2, 1}, {2, 0}, {2, 0}} {
-		if err := e.relieve(); err != nil {
+	for _, want := range []struct{ spares, pendingDrop int }{{2, 1}, {2, 0}, {2, 0}} {
+		if err := e.refillOrRemove(); err != nil {
 			t.Fatal(err)
 		}
-		if len(e.spares) != want.spares || len(e.limbo) != want.limbo {
-			t.Errorf("%d spares, %d in limbo, want %v", len(e.spares), len(e.limbo), want)
+		if len(e.spares) != want.spares || len(e.pendingDrop) != want.pendingDrop {
+			t.Errorf("%d spares, %d pending drops, want %v", len(e.spares), len(e.pendingDrop), want)
 		}
 	}
 }
 
-// To empty a family takes seconds while RocksDB has much to do. Nobody who makes or
+// To empty a family takes seconds while RocksDB has much to do. No caller that creates or
 // drops a space may wait for that: appliers do, and with them all of their shards.
 func TestSpacesComeAndGoWhileAFamilyIsEmptied(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 3})
 	defer closed(t, e)
-	great, other := created(t, e), created(t, e)
+	large, other := created(t, e), created(t, e)
 	b := e.NewBatch()
 	defer b.Release()
 	for i := range 1 << 17 {
-		b.Put(great, fmt.Appendf(nil, "%08d", i), nil)
+		b.Put(large, fmt.Appendf(nil, "%08d", i), nil)
 	}
 	if err := e.Commit(b, false); err != nil {
 		t.Fatal(err)
 	}
 	b.Reset()
-	f, o := e.spaces[great], grocksdb.NewDefaultFlushOptions()
+	f, o := e.spaces[large], grocksdb.NewDefaultFlushOptions()
 	defer o.Destroy()
-	if err := errors.Join(e.db.FlushCF(f.handle, o), e.DropSpace(great)); err != nil {
+	if err := errors.Join(e.db.FlushCF(f.handle, o), e.DropSpace(large)); err != nil {
 		t.Fatal(err)
 	}
 	emptied := make(chan error, 1)
@@ -196,9 +196,9 @@ func TestSpacesComeAndGoWhileAFamilyIsEmptied(t *testing.T) {
 }
 
 // While RocksDB holds a write back, who wants to remove a family waits for it, and
-// whoever comes later waits for both. A store asks at every tick whether it is held
+// later callers wait for both. A store asks at every tick whether it is held
 // back, and must not miss any.
-func TestAskingWhetherWritesAreHeldBackDoesNotWait(t *testing.T) {
+func TestStalledDoesNotBlock(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1})
 	defer closed(t, e)
 	if err := e.DropSpace(created(t, e)); err != nil {
@@ -207,8 +207,8 @@ func TestAskingWhetherWritesAreHeldBackDoesNotWait(t *testing.T) {
 	e.gate.RLock() // as a commit does that is held back
 	removed := make(chan error, 1)
 	go func() {
-		e.making.Lock()
-		defer e.making.Unlock()
+		e.familiesMu.Lock()
+		defer e.familiesMu.Unlock()
 		removed <- e.removeOne()
 	}()
 	for e.gate.TryRLock() {

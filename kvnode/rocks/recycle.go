@@ -11,36 +11,33 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Making a family and removing one block all writes of the store, for longer the
-// more families there are. So neither happens when somebody asks for it. A space
-// is taken from the spares, and the family of a dropped one lies in limbo until
-// a loop has emptied it: then it is a spare, wanted or not, for its room on the disk
-// is. Only those that are too big for that, or too many, are removed, seldom enough
-// that few writes meet it.
+// Creating or removing a family blocks all writes, longer with more families, so CreateSpace
+// and DropSpace avoid both. The family of a dropped space waits in pendingDrop until gcLoop
+// empties it and makes it a spare. This happens even with enough spares, to free the disk
+// space. Families that are too large or too many are removed instead, rarely enough to delay
+// few writes.
 const (
-	// tendEvery is how often the loop empties a family, and blockEvery how often
+	// recycleEvery is how often the loop empties a family, and blockEvery how often
 	// it makes or removes one.
-	tendEvery  = time.Second
-	blockEvery = time.Minute
-	// maxEmptied bounds the bytes that are worth reading to empty a family.
-	maxEmptied = 16 << 20
-	// maxLimbo bounds the families in limbo. Beyond it dropping a space removes
-	// one at once.
-	maxLimbo = 64
+	recycleEvery = time.Second
+	blockEvery   = time.Minute
+	// maxRecycledBytes bounds the bytes that are worth reading to empty a family.
+	maxRecycledBytes = 16 << 20
+	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
+	maxPendingDrops = 64
 )
 
 // droppedMark is the mark of a family whose space was dropped.
 const droppedMark = "dropped"
 
-// DropSpace removes a space for good, by a synced mark. The room on the disk is
-// free when the loop has come to its family.
+// DropSpace removes a space permanently, by a synced mark. gcLoop frees its disk space later.
 func (e *Engine) DropSpace(s engine.Space) error {
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	if err := e.dropSpace(s); err != nil {
 		return err
 	}
-	if len(e.limbo) <= maxLimbo {
+	if len(e.pendingDrop) <= maxPendingDrops {
 		return nil
 	}
 	return e.removeOne()
@@ -66,17 +63,16 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	defer e.mu.Unlock()
 	delete(e.spaces, s)
 	f.dropped.Store(true)
-	e.limbo = append(e.limbo, f)
+	e.pendingDrop = append(e.pendingDrop, f)
 	return nil
 }
 
-// recycle makes a spare of one family in limbo. It reports whether there was one
-// fit for it. Spaces come and go meanwhile: to empty a family takes as long as
-// RocksDB has other things to do.
+// recycle turns one pending drop into a spare, and reports whether it found one. It does not
+// block CreateSpace or DropSpace, because emptying is slow while RocksDB is busy.
 func (e *Engine) recycle() (bool, error) {
-	e.emptying.Lock()
-	defer e.emptying.Unlock()
-	defer e.letGoOfEmptied()
+	e.recycleMu.Lock()
+	defer e.recycleMu.Unlock()
+	defer e.clearEmptied()
 	var tried []*family
 	for {
 		f, err := e.nextToEmpty(tried)
@@ -88,58 +84,57 @@ func (e *Engine) recycle() (bool, error) {
 			return false, e.fail("empty "+name(f.number), err)
 		}
 		if emptied {
-			return true, e.useAgain(f)
+			return true, e.reuse(f)
 		}
 		tried = append(tried, f)
 	}
 }
 
-// nextToEmpty returns a family in limbo that nobody reads and that was not tried,
-// nil if there is none. Nobody removes it until another is taken.
+// nextToEmpty returns an untried pending drop without readers, or nil. It sets e.emptied,
+// which protects the family from removal.
 func (e *Engine) nextToEmpty(tried []*family) (*family, error) {
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	if err := e.writable(); err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(e.limbo, func(f *family) bool { return f.idle() && !slices.Contains(tried, f) })
+	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f.idle() && !slices.Contains(tried, f) })
 	if at < 0 {
 		return nil, nil
 	}
-	e.emptied = e.limbo[at]
+	e.emptied = e.pendingDrop[at]
 	return e.emptied, nil
 }
 
-func (e *Engine) letGoOfEmptied() {
-	e.making.Lock()
-	defer e.making.Unlock()
+func (e *Engine) clearEmptied() {
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.emptied = nil
 }
 
-// useAgain makes a spare of a family that is empty.
-func (e *Engine) useAgain(f *family) error {
-	e.making.Lock()
-	defer e.making.Unlock()
+// reuse makes a spare of a family that is empty.
+func (e *Engine) reuse(f *family) error {
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	if err := e.unmark(f.number); err != nil {
 		return err
 	}
-	e.leaveLimbo(slices.Index(e.limbo, f))
-	e.spare(newFamily(e, f.number, f.handle))
+	e.removePendingDrop(slices.Index(e.pendingDrop, f))
+	e.addSpare(newFamily(e, f.number, f.handle))
 	return nil
 }
 
-// empty deletes all that a family has, down to the table files, so that a spare
-// is as good as new. Writes go on meanwhile. Files of the deeper levels go unread;
-// if what is left is still much, empty gives up.
+// empty deletes all keys and table files of a family without blocking writes. Files of the
+// deeper levels are deleted unread. It gives up if more than maxRecycledBytes remain.
 func (e *Engine) empty(f *family) (bool, error) {
 	if err := e.db.DeleteFileInRangeCF(f.handle, grocksdb.Range{}); err != nil {
 		return false, err
 	}
-	if f.Size().Bytes > maxEmptied {
+	if f.Size().Bytes > maxRecycledBytes {
 		return false, nil
 	}
 	last, ok, err := f.lastKey()
@@ -162,7 +157,7 @@ func (e *Engine) empty(f *family) (bool, error) {
 // being emptied. It waits for the commits under way, and writes wait for it. On
 // a full disk it removes none.
 func (e *Engine) removeOne() error {
-	at := slices.IndexFunc(e.limbo, func(f *family) bool { return f != e.emptied })
+	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f != e.emptied })
 	if at < 0 || e.needManifestRoom() != nil {
 		return nil
 	}
@@ -170,9 +165,8 @@ func (e *Engine) removeOne() error {
 	if err != nil {
 		return err
 	}
-	f.letGo()
-	// The mark is of no use any more; if a crash keeps it, the next start
-	// forgets it.
+	f.unref()
+	// If a crash leaves the mark behind, the next start deletes it.
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	return e.unmark(f.number)
@@ -184,22 +178,21 @@ func (e *Engine) remove(at int) (*family, error) {
 	if err := e.writable(); err != nil {
 		return nil, err
 	}
-	f := e.limbo[at]
+	f := e.pendingDrop[at]
 	if err := e.db.DropColumnFamily(f.handle); err != nil {
 		return nil, e.fail("remove "+name(f.number), err)
 	}
-	e.leaveLimbo(at)
+	e.removePendingDrop(at)
 	return f, nil
 }
 
-func (e *Engine) leaveLimbo(i int) {
+func (e *Engine) removePendingDrop(i int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.limbo = slices.Delete(e.limbo, i, i+1)
+	e.pendingDrop = slices.Delete(e.pendingDrop, i, i+1)
 }
 
-// unmark forgets what a family was for. It is empty or gone, so nobody waits for
-// this to be durable.
+// unmark deletes a family's mark. The family is empty or gone, so no sync is needed.
 func (e *Engine) unmark(number uint32) error {
 	if err := e.db.DeleteCF(e.options.write, e.own.handle, markOf(number)); err != nil {
 		return e.fail("forget a dropped space", err)
@@ -207,22 +200,21 @@ func (e *Engine) unmark(number uint32) error {
 	return nil
 }
 
-// relieve makes one spare that is missing, or else removes one family that was
+// refillOrRemove makes one spare that is missing, or else removes one family that was
 // not emptied.
-func (e *Engine) relieve() error {
+func (e *Engine) refillOrRemove() error {
 	made, err := e.Refill(1)
 	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
 		return err
 	}
-	e.making.Lock()
-	defer e.making.Unlock()
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
 	return e.removeOne()
 }
 
-// tend runs until the engine closes, or a fault has ended writing; the next
-// write of the store tells of that.
-func (e *Engine) tend() {
-	often, seldom := time.NewTicker(tendEvery), time.NewTicker(blockEvery)
+// gcLoop runs until the engine closes or fails. The store's next write reports the failure.
+func (e *Engine) gcLoop() {
+	often, seldom := time.NewTicker(recycleEvery), time.NewTicker(blockEvery)
 	defer often.Stop()
 	defer seldom.Stop()
 	for {
@@ -233,7 +225,7 @@ func (e *Engine) tend() {
 		case <-often.C:
 			_, err = e.recycle()
 		case <-seldom.C:
-			err = e.relieve()
+			err = e.refillOrRemove()
 		}
 		if err != nil {
 			return
