@@ -9,61 +9,58 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// admission lets requests in while there is room, and turns further ones away
-// at once: a router that takes more than it can carry makes all of it late and
-// gets none of it done.
+// admission limits the requests in flight and rejects the excess at once. An overloaded router
+// would otherwise miss the deadlines of all requests.
 //
-// It counts what is under way. How long requests wait for their store's stream
-// is watched there (backend's MaxQueueDelay): only who asks of a store that does
-// not keep up is turned away for it.
+// Queueing delay is limited per store (backend's MaxQueueDelay), so a slow store causes only
+// its own requests to be rejected. A BUSY from admission goes to the client.
 type admission struct {
 	maxRequests, maxBytes int64
 	requests, bytes       atomic.Int64
-	waiting               atomic.Int64 // see pause
-	turnedAway            *prometheus.CounterVec
+	waiting               atomic.Int64 // see beginWait
+	rejected              *prometheus.CounterVec
 }
 
-// The causes for which a request is turned away.
+// Rejection causes, used as metric labels, and retry delays.
 const (
-	tooMany  = "requests"
-	tooMuch  = "bytes"
-	tooSlow  = "queue_delay"
-	untaken  = "answers"
-	crowded  = "connections"
-	stuck    = "waiting"
-	retryMS  = 10
-	slowerMS = 50
+	causeRequests    = "requests"
+	causeBytes       = "bytes"
+	causeQueueDelay  = "queue_delay"
+	causeUnsent      = "answers"
+	causeConnections = "connections"
+	causeWaiting     = "waiting"
+	retryMS          = 10
+	slowerMS         = 50
 )
 
-// enter takes a request of that size in, or says why not. Whoever enters leaves.
-func (a *admission) enter(bytes int64) *kvpb.ErrorDetail {
+// acquire admits or rejects a request. The caller must call release in both cases.
+func (a *admission) acquire(bytes int64) *kvpb.ErrorDetail {
 	requests, held := a.requests.Add(1), a.bytes.Add(bytes)
 	switch {
 	case requests > a.maxRequests:
-		return a.busy(tooMany, retryMS, "this router works on %d requests, its maximum: send less at once", a.maxRequests)
-	case held > a.maxBytes && held > bytes: // one alone may always go
-		return a.busy(tooMuch, retryMS, "the requests that this router works on take %d MiB, its maximum: send less at once", a.maxBytes>>20)
+		return a.busy(causeRequests, retryMS, "this router has %d requests in flight, its maximum: send less at once", a.maxRequests)
+	case held > a.maxBytes && held > bytes: // a single request is always admitted
+		return a.busy(causeBytes, retryMS, "requests in flight on this router use %d MiB, its maximum: send less at once", a.maxBytes>>20)
 	}
 	return nil
 }
 
-// pause lets a request wait whose shard does not answer at present, and may not
-// for as long as its client has patience. An eighth of the places, here and on the
-// stream that it came by, is for others: it says why not if that would be taken.
-// A request that must find out what it has done may wait in any case.
-func (a *admission) pause(ctx context.Context, must bool) *kvpb.ErrorDetail {
+// beginWait admits a request to its first backoff. A shard can stay unavailable until the
+// deadline, so waiting requests get at most 7/8 of the slots of the router and of their
+// client's stream. A write with an unknown outcome (must) is always admitted.
+func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
 	here := join(&a.waiting, a.maxRequests, must)
-	if on := queueOf(ctx); here && (on == nil || join(&on.waiting, on.places, must)) {
+	if on := queueOf(ctx); here && (on == nil || join(&on.waiting, on.slots, must)) {
 		return nil
 	}
 	if here {
 		a.waiting.Add(-1)
 	}
-	return a.busy(stuck, slowerMS, "too many requests wait for shards that do not answer: send less at once")
+	return a.busy(causeWaiting, slowerMS, "too many requests wait for shards that do not answer: send less at once")
 }
 
-// resume ends a pause that was allowed.
-func (a *admission) resume(ctx context.Context) {
+// endWait undoes a successful beginWait.
+func (a *admission) endWait(ctx context.Context) {
 	a.waiting.Add(-1)
 	if on := queueOf(ctx); on != nil {
 		on.waiting.Add(-1)
@@ -78,29 +75,29 @@ func join(waiting *atomic.Int64, places int64, must bool) bool {
 	return false
 }
 
-// queue is a stream of requests as far as they wait.
+// queue counts the waiting requests of one client stream.
 type queue struct {
-	places  int64
+	slots   int64
 	waiting atomic.Int64
 }
 
 type queueKey struct{}
 
-// queueOf is nil for a request that came alone.
+// queueOf returns nil for a unary request.
 func queueOf(ctx context.Context) *queue {
 	q, _ := ctx.Value(queueKey{}).(*queue)
 	return q
 }
 
-// leave gives the place of a request back, whether it was let in or not.
-func (a *admission) leave(bytes int64) {
+// release undoes acquire.
+func (a *admission) release(bytes int64) {
 	a.requests.Add(-1)
 	a.bytes.Add(-bytes)
 }
 
-// busy counts a request that is turned away, and says why.
+// busy counts a rejection and returns its error.
 func (a *admission) busy(cause string, retryAfterMS uint32, format string, args ...any) *kvpb.ErrorDetail {
-	a.turnedAway.WithLabelValues(cause).Inc()
+	a.rejected.WithLabelValues(cause).Inc()
 	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, format, args...)
 	d.RetryAfterMs = retryAfterMS
 	return d

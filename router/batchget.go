@@ -43,14 +43,14 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 		return &kvpb.BatchGetResponse{Answers: b.answers}, nil
 	case <-ctx.Done():
 	}
-	if left(ctx) {
+	if clientGone(ctx) {
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 	<-b.complete
 	return &kvpb.BatchGetResponse{Answers: b.answers}, nil
 }
 
-// batch collects the answers to the keys of one call, each into its place.
+// batch collects the responses of one BatchGet in request order.
 type batch struct {
 	answers  []*kvpb.BatchGetAnswer
 	bytes    atomic.Int64
@@ -66,9 +66,8 @@ func (b *batch) put(i int, r *kvpb.Response) {
 	}
 }
 
-// answer drops what would not fit the message any more, at once, so that a batch of
-// large values does not pile up here. Nor are the others fetched then: nobody would
-// get them, and those of other clients would come behind them.
+// answer drops values that no longer fit the message, so they do not pile up in memory. It
+// also cancels the remaining reads, which would only delay other clients.
 func (b *batch) answer(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	d := r.GetError()
 	if b.bytes.Add(int64(r.SizeVT())) > maxAnswerBytes {

@@ -12,36 +12,36 @@ import (
 
 // startBatch sends each shard its part of a batch, as one command. An atomic one
 // must have a single part.
-func (c *control) startBatch(ctx context.Context, r *kvpb.Request, deadline time.Time, land func(*kvpb.Response)) {
+func (c *control) startBatch(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	table := c.cache.Table()
 	if table == nil {
-		land(refusal(kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")))
+		respond(refusal(kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")))
 		return
 	}
 	asked := r.GetBatchWrite()
 	parts := split(table, asked)
 	if asked.Atomic && len(parts) > 1 {
-		land(refusal(kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
+		respond(refusal(kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
 			"the keys of the atomic batch lie in %d shards; nothing was written: give them one {tag}", len(parts))))
 		return
 	}
-	w := &batchWrite{atomic: asked.Atomic, answers: make([]*kvpb.WriteAnswer, len(asked.Writes)), missing: len(parts), land: land}
+	w := &batchWrite{atomic: asked.Atomic, answers: make([]*kvpb.WriteAnswer, len(asked.Writes)), missing: len(parts), respond: respond}
 	for _, p := range parts {
 		c.launch(&flight{
 			control: c, ctx: ctx, deadline: deadline, write: true, bound: &pinned{p.route.Shard, p.route.Epoch.Version},
 			request: &kvpb.Request{Session: r.Session, Call: &kvpb.Request_BatchWrite{BatchWrite: &kvpb.BatchWriteRequest{
 				Writes: p.writes, Atomic: asked.Atomic,
 			}}},
-			land: func(answer *kvpb.Response) { w.take(p, answer) },
+			respond: func(answer *kvpb.Response) { w.collect(p, answer) },
 		})
 	}
 }
 
 // part is what a batch asks of one shard, in the order of the batch.
 type part struct {
-	route  *routes.Route
-	writes []*kvpb.Write
-	places []int // of the writes in the batch
+	route   *routes.Route
+	writes  []*kvpb.Write
+	indexes []int // of the writes in the batch
 }
 
 func split(table *routes.Table, r *kvpb.BatchWriteRequest) []*part {
@@ -54,15 +54,15 @@ func split(table *routes.Table, r *kvpb.BatchWriteRequest) []*part {
 			p = &part{route: route}
 			byShard[route], parts = p, append(parts, p)
 		}
-		p.writes, p.places = append(p.writes, w), append(p.places, i)
+		p.writes, p.indexes = append(p.writes, w), append(p.indexes, i)
 	}
 	return parts
 }
 
 // batchWrite collects the answers of the parts.
 type batchWrite struct {
-	atomic bool
-	land   func(*kvpb.Response)
+	atomic  bool
+	respond func(*kvpb.Response)
 
 	mu      sync.Mutex
 	answers []*kvpb.WriteAnswer
@@ -71,16 +71,15 @@ type batchWrite struct {
 	applied bool
 }
 
-// take puts the answers of a part into their places, and hands the whole on when
-// it was the last.
-func (w *batchWrite) take(p *part, r *kvpb.Response) {
+// collect stores the results of a part, and responds after the last part.
+func (w *batchWrite) collect(p *part, r *kvpb.Response) {
 	if d := r.GetError(); d != nil && w.atomic {
-		w.land(r)
+		w.respond(r)
 		return
 	}
 	w.mu.Lock()
 	w.applied = !w.atomic || r.GetBatchWrite().GetApplied()
-	for i, place := range p.places {
+	for i, place := range p.indexes {
 		if d := r.GetError(); d != nil {
 			w.answers[place] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}
 			continue
@@ -91,12 +90,11 @@ func (w *batchWrite) take(p *part, r *kvpb.Response) {
 	last := w.missing == 0
 	w.mu.Unlock()
 	if last {
-		w.land(&kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{Answers: w.answers, Applied: w.applied}}})
+		w.respond(&kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{Answers: w.answers, Applied: w.applied}}})
 	}
 }
 
-// fit leaves out the value of a former record if the message would become too
-// large. The lock is held.
+// fit omits a previous value that would make the message too large. w.mu must be held.
 func (w *batchWrite) fit(a *kvpb.WriteAnswer) *kvpb.WriteAnswer {
 	size := a.SizeVT()
 	if was := write.ResultOf(a).Previous; was != nil && w.bytes+size > maxAnswerBytes {

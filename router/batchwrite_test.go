@@ -81,7 +81,7 @@ func TestABatchTellsPartByPart(t *testing.T) {
 		if ident.ShardID(r.Target.Shard) != broken {
 			return nil, false
 		}
-		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "under way")), true
+		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "in flight")), true
 	})
 	batch := &kvpb.BatchWriteRequest{}
 	for c := 'a'; c < 'k'; c++ {
@@ -143,7 +143,7 @@ func TestDeleteRangeCanBeResumed(t *testing.T) {
 		_, err = stream.Recv()
 	}
 	if reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
-		t.Fatalf("a token of nobody: %v", err)
+		t.Fatalf("an invalid token: %v", err)
 	}
 }
 
@@ -188,8 +188,8 @@ func TestAStepOfARangeDeletionThatComesLateDeletesNothing(t *testing.T) {
 	}
 }
 
-// Who goes on elsewhere, because a router stood still, is not followed by what
-// that one had under way: what was written behind the deletion stays.
+// After a client fails over from an unresponsive router, that router's late steps must not
+// delete newer writes.
 func TestACallOfARangeDeletionThatWasLeftDeletesNothing(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "old")
@@ -299,12 +299,12 @@ func TestStaleReadsAreSpread(t *testing.T) {
 	}
 }
 
-// A stale read finds the leader, whatever a router without news believes: only the
-// leader answers for a shard that nobody writes to.
+// A stale read finds the leader even with outdated routes: only the leader serves an idle
+// shard.
 func TestStaleReadsFindTheLeader(t *testing.T) {
-	for name, happens := range map[string]func(h *house){
-		"a store is down": func(h *house) { h.Stores[2].Kill() },
-		"another leads":   func(h *house) { h.Lead(1, 3) },
+	for name, happens := range map[string]func(h *fixture){
+		"a store is down": func(h *fixture) { h.Stores[2].Kill() },
+		"another leads":   func(h *fixture) { h.Lead(1, 3) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := open(t, 1, router.Config{})

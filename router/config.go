@@ -13,25 +13,25 @@ import (
 	"github.com/miruvor/miruvor/router/routes"
 )
 
-// Placement is the placement driver as a router needs it.
+// Placement is the router's interface to the placement driver.
 type Placement interface {
 	routes.Source
 	// AttachRouter keeps this router listed for Discover until ctx ends.
 	AttachRouter(ctx context.Context, self *pdpb.RouterReport) error
 }
 
-// Off as an address keeps a door closed.
+// Off is the address that disables a listener.
 const Off = "off"
 
-// Config is what a router can be told.
+// Config configures a Router.
 type Config struct {
 	// Addr serves gRPC. Default 127.0.0.1:7400.
 	Addr string
 	// MaxClients bounds the connections of gRPC clients. Default 10,000; the calls
 	// of a further one are answered BUSY, and it is closed.
 	MaxClients int
-	// MaxHeldBytes bounds the large answers that gRPC clients have not taken.
-	// Default 256 MiB; beyond it reads are answered BUSY.
+	// MaxHeldBytes bounds the large responses that gRPC clients have not read. Default 256 MiB;
+	// beyond it reads fail with BUSY.
 	MaxHeldBytes int64
 	// RedisAddr serves the Redis protocol. Default 127.0.0.1:7401; Off does not.
 	RedisAddr string
@@ -40,8 +40,8 @@ type Config struct {
 	// RedisMaxHeldBytes bounds the large commands and answers of all Redis clients
 	// together. Default 256 MiB; beyond it they are refused.
 	RedisMaxHeldBytes int64
-	// RedisMaxCursors bounds the cursors of SCAN that are remembered. Default
-	// 65,536; the one not used for longest is forgotten, which ends its scan.
+	// RedisMaxCursors bounds the stored SCAN cursors. Default 65,536. Evicting a cursor ends its
+	// scan.
 	RedisMaxCursors int
 	// RedisAllowFlush lets FLUSHALL and FLUSHDB remove every key of the cluster.
 	RedisAllowFlush bool
@@ -68,35 +68,32 @@ type Config struct {
 	// store; while they wait longer, further ones for that store are answered
 	// BUSY. Default 250 ms.
 	MaxQueueDelay time.Duration
-	// SlowRequest is how long a request takes that the log tells of, with where
-	// its time went. Default 1 s; negative: none.
+	// SlowRequest is the threshold of the slow log. Default 1 s; negative disables it.
 	SlowRequest time.Duration
 	// MaxInflightPerStream bounds the requests of one client's Stream. Default
 	// 4,096; beyond it the router stops reading from that client.
 	MaxInflightPerStream int
-	// MaxInflightPerStore bounds the requests under way to one store, per stream.
+	// MaxInflightPerStore bounds the requests in flight to one store, per stream.
 	// Default 8,192.
 	MaxInflightPerStore int
 	// StreamsPerStore is 1 to 4. Default 1.
 	StreamsPerStore int
-	// MaxScans bounds the scans under way. Default 64; one more is answered BUSY.
+	// MaxScans bounds the scans in flight. Default 64; one more is answered BUSY.
 	MaxScans int
-	// ScanPatience is how long a gRPC client may take over the next message of a
-	// scan before its place goes to others. Default 30 s.
+	// ScanPatience is how long a scan waits for its gRPC client to read the next message before it
+	// fails. Default 30 s.
 	ScanPatience time.Duration
 	// ScanWindowBytes is what one scan buffers, shared among the shards. Default
 	// 8 MiB. Records larger than a shard's part come one at a time, so the true
 	// bound is the window plus one record per shard.
 	ScanWindowBytes int
-	// LeaveDelay is how long a router that was told to stop goes on as before,
-	// while it says that it is not ready and is listed no more: time for load
-	// balancers to notice. Default 0.
+	// LeaveDelay is how long a stopping router keeps serving, unlisted and not ready, so that load
+	// balancers notice. Default 0.
 	LeaveDelay time.Duration
-	// StopTimeout bounds how long a stopping router waits then for requests under
-	// way. Default 4 s.
+	// StopTimeout bounds the wait for requests in flight after LeaveDelay. Default 4 s.
 	StopTimeout time.Duration
 	TLS         tlsconfig.Files
-	// Log receives what a person should know. Nil means silence.
+	// Log may be nil, which disables logging.
 	Log *slog.Logger
 	// Placement is the placement driver. Nil means a client of PD.
 	Placement Placement

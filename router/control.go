@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/router/routes"
 )
 
-// control lets flights start, counts them, and says why one could not be
-// carried out.
+// control holds the state that all flights share. It starts flights and records their results,
+// but never retries.
 type control struct {
 	cache   *routes.Cache
 	pool    *backend.Pool
@@ -26,78 +26,77 @@ type control struct {
 	session *session.Session // of writes whose clients have none
 
 	admission admission
-	great     *greatValues
+	large     *largeValueLimiter
 	slow      *slowLog
 	closing   atomic.Bool
 }
 
-// start begins the flight of a checked request. land gets the answer exactly
-// once, perhaps before start returns, and must not wait.
-func (c *control) start(ctx context.Context, r *kvpb.Request, deadline time.Time, land func(*kvpb.Response)) {
+// start starts the flight of a validated request. respond is called exactly once, possibly
+// before start returns, and must not block.
+func (c *control) start(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if r.GetBatchWrite() != nil {
-		c.startBatch(ctx, r, deadline, land)
+		c.startBatch(ctx, r, deadline, respond)
 		return
 	}
-	c.launch(&flight{control: c, ctx: ctx, request: r, write: writes(r), deadline: deadline, land: land})
+	c.launch(&flight{control: c, ctx: ctx, request: r, write: writes(r), deadline: deadline, respond: respond})
 }
 
-// longest is for how long a request is tried at most, whatever its client allows:
-// so long do shards remember what a write of a session came to.
-const longest = 10 * time.Minute
+// maxRetryTime caps every deadline, because shards remember the result of a session's write
+// only this long.
+const maxRetryTime = 10 * time.Minute
 
 func (c *control) launch(f *flight) {
 	f.began = time.Now()
-	if latest := f.began.Add(longest); f.deadline.After(latest) {
+	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}
 	if f.write && f.request.Session.GetClient() == 0 {
 		f.own = c.session.Begin()
 	}
 	f.bytes = int64(f.request.SizeVT())
-	if d := c.admission.enter(f.bytes); d != nil {
-		f.refuse(d)
+	if d := c.admission.acquire(f.bytes); d != nil {
+		f.fail(d)
 		return
 	}
 	f.attempt()
 }
 
-// landed counts a flight that ends.
-func (c *control) landed(f *flight, r *kvpb.Response) {
-	c.admission.leave(f.bytes)
-	if f.rests > 0 {
-		c.admission.resume(f.ctx)
+// record releases the admission slot of a finished flight and updates the metrics.
+func (c *control) record(f *flight, r *kvpb.Response) {
+	c.admission.release(f.bytes)
+	if f.backoffs > 0 {
+		c.admission.endWait(f.ctx)
 	}
 	now := time.Now()
 	s := f.stages(now)
-	c.metrics.landed(f, r, s)
-	if c.slow.landed(f, r, s) {
+	c.metrics.record(f, r, s)
+	if c.slow.record(f, r, s) {
 		c.metrics.slow.Inc()
 	}
 }
 
-// explain says why the deadline of a flight passed without an attempt that
-// could have had an effect.
-func (c *control) explain(f *flight) *kvpb.ErrorDetail {
+// deadlineError describes why a flight ran out of time, based on its last failure.
+func (c *control) deadlineError(f *flight) *kvpb.ErrorDetail {
 	waited := time.Since(f.began).Round(time.Millisecond)
-	if f.trouble == nil {
+	if f.lastErr == nil {
 		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the deadline passed before the request could be sent")
 	}
-	switch judge(f.trouble, f.write) {
-	case stay:
-		d := f.detail(f.trouble.Reason, "for %v, the whole time allowed: %s", waited, f.trouble.Message)
-		d.RetryAfterMs = f.trouble.RetryAfterMs
+	switch classify(f.lastErr, f.write) {
+	case retrySame:
+		d := f.detail(f.lastErr.Reason, "for %v, the whole time allowed: %s", waited, f.lastErr.Message)
+		d.RetryAfterMs = f.lastErr.RetryAfterMs
 		return d
 	default:
 		d := f.detail(kvpb.Reason_REASON_NO_QUORUM, "shard %d has no leader that could be reached within %v: %s",
-			f.route.Shard, waited, c.whereabouts(f))
+			f.route.Shard, waited, c.describeOutage(f))
 		d.Store = 0
 		return d
 	}
 }
 
-// whereabouts names the stores of the shard that do not answer, and since when,
-// such as "stores 2 and 3 unreachable for 14 s".
-func (c *control) whereabouts(f *flight) string {
+// describeOutage names the shard's unreachable stores, such as "stores 2 and 3 unreachable for
+// 14s".
+func (c *control) describeOutage(f *flight) string {
 	var silent []ident.StoreID
 	var shortest time.Duration
 	for _, store := range f.route.Stores {
@@ -110,7 +109,7 @@ func (c *control) whereabouts(f *flight) string {
 		}
 		silent = append(silent, store)
 	}
-	last := "the last answer was: " + f.trouble.Message
+	last := "the last answer was: " + f.lastErr.Message
 	if len(silent) == 0 {
 		return last
 	}

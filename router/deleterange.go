@@ -16,14 +16,14 @@ import (
 // deleteStep is how many keys one command removes.
 const deleteStep = 512
 
-// DeleteRange goes from shard to shard and removes their keys step by step. Each
-// step is told, with a token from which another router can go on.
+// DeleteRange deletes keys shard by shard, in steps. Progress reports carry a token with which
+// any router can resume.
 func (s *server) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
 	return s.deleteRange(stream.Context(), r, stream.Send)
 }
 
-func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, tell func(*kvpb.DeleteRangeResponse) error) error {
-	if d := first(checkRange(r.Prefix, r.Start, r.End), s.welcome()); d != nil {
+func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
+	if d := first(checkRange(r.Prefix, r.Start, r.End), s.checkServing()); d != nil {
 		return kvpb.Error(d)
 	}
 	if r.Session.GetSequence() > math.MaxUint32 {
@@ -45,7 +45,7 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, te
 		return resumeHash(table.Cluster, route.Range) == fromHash
 	})
 	start, end := bounds(r.Prefix, r.Start, r.End)
-	sweep := &deletion{server: s, ctx: ctx, tell: tell, request: r}
+	sweep := &deletion{server: s, ctx: ctx, report: report, request: r}
 	for _, route := range shardsOf(table, r.Prefix) {
 		from := start
 		switch {
@@ -58,10 +58,10 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, te
 			return err
 		}
 	}
-	return tell(&kvpb.DeleteRangeResponse{Deleted: sweep.deleted})
+	return report(&kvpb.DeleteRangeResponse{Deleted: sweep.deleted})
 }
 
-// shardsOf are the shards that may hold keys of a prefix, all if it is empty.
+// shardsOf returns the shards that may hold keys with the prefix.
 func shardsOf(table *routes.Table, prefix []byte) []*routes.Route {
 	if tag := partition.Tag(prefix); len(prefix) > 0 && len(tag) < len(prefix) {
 		return []*routes.Route{table.Find(prefix)} // all its keys share the tag
@@ -69,24 +69,23 @@ func shardsOf(table *routes.Table, prefix []byte) []*routes.Route {
 	return table.Routes()
 }
 
-// deletion is a DeleteRange under way.
+// deletion is a DeleteRange in flight.
 type deletion struct {
 	server  *server
 	ctx     context.Context
-	tell    func(*kvpb.DeleteRangeResponse) error // of progress
+	report  func(*kvpb.DeleteRangeResponse) error // of progress
 	request *kvpb.DeleteRangeRequest
 	steps   uint64
 	deleted uint64
 }
 
-// session numbers a step, so that it comes behind all of the deletion's earlier
-// calls, and no shard takes a step of theirs any more. Those steps have no other
-// time than that of their call: a shard that has forgotten the deletion refuses
-// what was sent so long ago.
+// session numbers a step above all steps of the deletion's earlier calls, so that shards
+// reject those from now on. A step carries the timestamp of its call, so a shard that has
+// dropped the session still rejects it as too old.
 func (x *deletion) session() *kvpb.Session {
 	of := x.request.Session
 	if of.GetClient() == 0 {
-		return nil // it gets the router's
+		return nil // use the router's session
 	}
 	x.steps++
 	step := of.Sequence<<32 + x.steps
@@ -108,21 +107,21 @@ func (x *deletion) shard(route *routes.Route, from, end []byte) error {
 		progress := &kvpb.DeleteRangeResponse{
 			Deleted: x.deleted, NextPageToken: deleteToken(x.request, resumeHash(x.server.control.cache.Cluster(), route.Range), from),
 		}
-		if err := x.tell(progress); err != nil {
+		if err := x.report(progress); err != nil {
 			return err
 		}
 	}
 }
 
-// step removes some keys, once however often it is sent: an attempt that arrives
-// behind the end of the deletion would remove what has been written since.
+// step deletes one page of keys, at most once. A duplicate that arrived after the deletion had
+// finished would delete newer writes.
 func (x *deletion) step(route *routes.Route, page *kvpb.DeletePageRequest) (*kvpb.DeletePageResponse, error) {
 	ctx, s := x.ctx, x.server
 	answers := make(chan *kvpb.Response, 1)
 	s.control.launch(&flight{
 		control: s.control, ctx: ctx, write: true, bound: &pinned{route.Shard, route.Epoch.Version}, deadline: s.stepDeadline(ctx),
 		request: &kvpb.Request{Session: x.session(), Call: &kvpb.Request_DeletePage{DeletePage: page}},
-		land:    func(answer *kvpb.Response) { answers <- answer },
+		respond: func(answer *kvpb.Response) { answers <- answer },
 	})
 	select {
 	case answer := <-answers:
@@ -135,8 +134,7 @@ func (x *deletion) step(route *routes.Route, page *kvpb.DeletePageRequest) (*kvp
 	}
 }
 
-// stepDeadline bounds one step of a call that may take as long as its client
-// likes.
+// stepDeadline bounds one step of a call that has no overall time limit.
 func (s *server) stepDeadline(ctx context.Context) time.Time {
 	deadline := time.Now().Add(s.config.DefaultTimeout)
 	if at := s.deadline(ctx); at.Before(deadline) {

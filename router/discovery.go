@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/routes"
 )
 
-// discovery answers, from what the placement driver last said, who serves the
-// cluster: also while no placement driver runs.
+// discovery lists the cluster's endpoints from the cached routes, so it also works while the
+// placement driver is down.
 type discovery struct {
 	pdpb.UnimplementedDiscoveryServer
 	cache *routes.Cache

@@ -1,20 +1,19 @@
-// Package router is the stateless proxy: it takes the requests of clients over
-// gRPC and HTTP (doors.go, http.go, rest), finds the shard and its leader in the
-// route table (routes), sends them on in shared messages (backend), and tries
-// again what was surely not done.
+// Package router is the stateless proxy. It accepts gRPC, Redis (resp) and HTTP (rest)
+// requests, looks up the shard leader (routes) and forwards them in batches (backend). A
+// flight is one request with all its attempts. Unary calls (kv.go), streams (stream.go),
+// batches (batchget.go, batchwrite.go) and scans (scan.go, merge.go) all start flights. Change
+// validation in limits.go, overload protection in admission.go and listeners in frontend.go.
 //
-// The way of a request: limits (limits.go) -> admission (admission.go) -> flight
-// (flight.go) -> one attempt at one store -> judge (retry.go) -> another attempt
-// or the answer, and a line in the log if it took long (slow.go). A write whose
-// fate is open is tried again in its session, the client's or the router's own,
-// so that it takes effect once. Unary calls (kv.go), many requests per message
-// (stream.go), batches (batchget.go, batchwrite.go) and scans (scan.go,
-// merge.go) are only different ways to start flights and to hand out answers.
+// Only flight.go retries. It retries at once after a new leader hint, a corrected timestamp,
+// or a stale read that a replica is too old for. It retries after a backoff if a store is
+// unreachable or retry.go classifies its error as retryable. Writes are retried in a session,
+// the client's or the router's, so they take effect once. retry.go is stateless policy: fail,
+// same store or another replica, and how long to wait. largevalues.go handles no failure: if a
+// get returned only the length of a large value, it waits for memory and repeats the get.
+// control.go starts the first attempt, caps the deadline and builds the error when it passes.
 //
-// A flight has no goroutine: it is carried by the store's stream that answers
-// it, or by a timer. Goroutines belong to gRPC's handlers (for Stream: one that
-// reads, one that writes), to backend's streams, and to Router.Run.
+// A flight runs on the store's stream or on a timer, and has its own goroutine only while it
+// waits for memory. Other goroutines belong to the frontends, backend and Router.Run.
 //
-// It imports routes, backend, rest, pd/client, proto, shard/partition and
-// internal, and nothing of the placement driver or the stores.
+// The package must not import kvnode, or any part of pd except pd/client.
 package router

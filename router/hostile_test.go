@@ -31,7 +31,7 @@ import (
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 
 // metric is a figure of the router.
-func (h *house) metric(t *testing.T, name string) float64 {
+func (h *fixture) metric(t *testing.T, name string) float64 {
 	t.Helper()
 	_, body := page(t, h, "/metrics")
 	_, value, found := strings.Cut(body, "\n"+name+" ")
@@ -46,8 +46,8 @@ func (h *house) metric(t *testing.T, name string) float64 {
 	return f
 }
 
-// served fails unless every door does its work for somebody else.
-func (h *house) served(t *testing.T) {
+// served checks that every frontend still serves other clients.
+func (h *fixture) served(t *testing.T) {
 	t.Helper()
 	h.put(t, "k", "v")
 	if status, body := h.web(t, "GET", "/v1/kv/k", ""); status != http.StatusOK || body != "v" {
@@ -115,8 +115,8 @@ func plainConnection(t *testing.T) int64 {
 	return int64(after.TotalAlloc-before.TotalAlloc) / n
 }
 
-// Idle connections cost a small multiple of a plain one, and slow nobody down.
-// Both ends and the stacks are counted, so the bounds are generous.
+// Idle connections cost a small multiple of a plain one and delay no other client. Both ends
+// and the stacks are counted, so the bounds are generous.
 func TestIdleConnectionsCostLittle(t *testing.T) {
 	n := room(t, 10_000)
 	if testing.Short() {
@@ -124,7 +124,7 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 	}
 	h := open(t, 4, router.Config{})
 	plain := plainConnection(t)
-	for _, door := range []struct {
+	for _, frontend := range []struct {
 		name, addr, says, gauge string
 		connections             int
 		each                    int64
@@ -133,23 +133,23 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 		{"HTTP", h.router.HTTPAddr(), "GET /v1/kv/gone HTTP/1.1\r\nHost: x\r\n\r\n", "miruvor_router_http_connections", n, 4 * plain},
 		{"gRPC", h.router.Addr(), preface, "miruvor_router_grpc_connections", n / 5, 9 * plain},
 	} {
-		t.Run(door.name, func(t *testing.T) {
+		t.Run(frontend.name, func(t *testing.T) {
 			h.served(t)
 			before := memory()
-			idlers(t, door.addr, door.says, door.connections)
-			waittest.Until(t, "all are there", func() bool { return h.metric(t, door.gauge) >= float64(door.connections) })
+			idlers(t, frontend.addr, frontend.says, frontend.connections)
+			waittest.Until(t, "all are there", func() bool { return h.metric(t, frontend.gauge) >= float64(frontend.connections) })
 			h.served(t)
-			each := (memory() - before) / int64(door.connections)
-			t.Logf("%d connections take %.1f KiB each, of %d allowed", door.connections, float64(each)/1024, door.each>>10)
-			if each > door.each {
+			each := (memory() - before) / int64(frontend.connections)
+			t.Logf("%d connections take %.1f KiB each, of %d allowed", frontend.connections, float64(each)/1024, frontend.each>>10)
+			if each > frontend.each {
 				t.Errorf("an idle connection takes %d bytes, a plain one %d", each, plain)
 			}
 		})
 	}
 }
 
-// Who sends half a request and stays holds up nobody.
-func TestHalfRequestsHoldUpNobody(t *testing.T) {
+// An incomplete request blocks no other client.
+func TestPartialRequestsBlockNoOtherClient(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	for addr, half := range map[string][]string{
 		h.router.RedisAddr(): {"*3\r\n$3\r\nset\r\n$1\r\na\r\n$4194304\r\nhalf", "*2147483647\r\n$1", "PIN"},
@@ -163,7 +163,7 @@ func TestHalfRequestsHoldUpNobody(t *testing.T) {
 	h.served(t)
 }
 
-func TestOneGRPCClientTooManyIsToldSo(t *testing.T) {
+func TestExcessGRPCClientIsRejected(t *testing.T) {
 	h := open(t, 4, router.Config{MaxClients: 1})
 	h.put(t, "k", "v")
 	another, err := grpc.NewClient(h.router.Addr(), callstream.DialOptions(insecure.NewCredentials())...)
@@ -206,7 +206,7 @@ func (c *deaf) Close() error {
 }
 
 // deafen connects somebody who can stop to read.
-func (h *house) deafen(t *testing.T) (*grpc.ClientConn, *atomic.Bool) {
+func (h *fixture) deafen(t *testing.T) (*grpc.ClientConn, *atomic.Bool) {
 	t.Helper()
 	is := &atomic.Bool{}
 	options := append(callstream.DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -225,7 +225,7 @@ func (h *house) deafen(t *testing.T) (*grpc.ClientConn, *atomic.Bool) {
 
 // Clients that ask for much and do not read hold a bounded part of the memory.
 // Small answers go on, and when they have gone there is room for large ones.
-func TestAnswersThatNobodyTakesAreBounded(t *testing.T) {
+func TestUnreadResponsesAreBounded(t *testing.T) {
 	const bound, value = 16 << 20, 1 << 20
 	for name, ask := range map[string]func(context.Context, *grpc.ClientConn, string){
 		"unary calls": func(ctx context.Context, conn *grpc.ClientConn, key string) {
@@ -270,7 +270,7 @@ func TestAnswersThatNobodyTakesAreBounded(t *testing.T) {
 				// away for another reason, and there is room for one more.
 				go func() { _, _ = kvpb.NewKVClient(conn).Get(ctx, &kvpb.GetRequest{Key: []byte("large")}) }()
 				err := large()
-				if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "have not taken") {
+				if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "have not read") {
 					return false
 				}
 				got, err := h.kv.Put(within(t, 10*time.Second), put)
@@ -283,7 +283,7 @@ func TestAnswersThatNobodyTakesAreBounded(t *testing.T) {
 			cancel()
 			conn.Close()
 			// The collector finds what a broken connection had queued, except for a message
-			// that gRPC's reused buffers still point to. Requests that were under way
+			// that gRPC's reused buffers still point to. Requests that were in flight
 			// can take the room once more, so the read is part of the condition.
 			waittest.UntilNil(t, "there is room again", func() error {
 				runtime.GC()

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// openHTTP opens the door for HTTP clients, if it has an address.
+// openHTTP opens the frontend for HTTP clients, if it has an address.
 func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	if r.config.HTTPAddr == Off {
 		return nil
@@ -26,7 +26,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	r.http, r.doors = d, append(r.doors, d)
+	r.http, r.frontends = d, append(r.frontends, d)
 	return nil
 }
 
@@ -38,10 +38,10 @@ func (r *Router) HTTPAddr() string {
 	return r.http.Addr()
 }
 
-// httpStore is the router as the HTTP door needs it.
+// httpStore adapts the router to rest.KV.
 type httpStore struct{ *server }
 
-// Do carries one request out and waits for its answer.
+// Do executes one request and waits for its response.
 func (s httpStore) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
 	return s.do(ctx, r)
 }

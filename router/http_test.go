@@ -18,7 +18,7 @@ import (
 )
 
 // web asks the router over HTTP.
-func (h *house) web(t testing.TB, method, path, body string) (int, string) {
+func (h *fixture) web(t testing.TB, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequest(method, "http://"+h.router.HTTPAddr()+path, strings.NewReader(body))
 	if err != nil {
@@ -37,7 +37,7 @@ func (h *house) web(t testing.TB, method, path, body string) (int, string) {
 	return answer.StatusCode, string(read)
 }
 
-// The doors open into one house: what is written by one is read by the other.
+// HTTP and gRPC read each other's writes.
 func TestHTTPAndGRPCMeet(t *testing.T) {
 	h := open(t, 16, router.Config{})
 	h.put(t, "from/grpc", "1")
@@ -75,8 +75,7 @@ func TestHTTPTimeouts(t *testing.T) {
 	}
 }
 
-// A router that leaves says so first, serves on for a while, and lets what is
-// under way by any door finish before it ends.
+// A stopping router reports not ready, keeps serving for a while, and drains every frontend.
 func TestLeavingLosesNothing(t *testing.T) {
 	h := open(t, 4, router.Config{LeaveDelay: 3 * time.Second, StopTimeout: 10 * time.Second}) // time for all that is asked meanwhile
 	// A store of the model does one thing at a time, so each call has its own.
@@ -114,7 +113,7 @@ func TestLeavingLosesNothing(t *testing.T) {
 	if got := healthOf(t, h); got != healthpb.HealthCheckResponse_NOT_SERVING {
 		t.Errorf("health while it leaves: %v", got)
 	}
-	waittest.Until(t, "the HTTP door is closed", func() bool {
+	waittest.Until(t, "the HTTP frontend is closed", func() bool {
 		conn, err := net.Dial("tcp", h.router.HTTPAddr())
 		if err == nil {
 			_ = conn.Close()
@@ -134,7 +133,7 @@ func TestLeavingLosesNothing(t *testing.T) {
 }
 
 // keysOfStores returns a key that each of the first n stores leads.
-func keysOfStores(h *house, n int) []string {
+func keysOfStores(h *fixture, n int) []string {
 	keys := make([]string, n)
 	for i, missing := 0, n; missing > 0; i++ {
 		key := fmt.Sprint("key", i)

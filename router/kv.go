@@ -10,15 +10,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// server answers clients. The calls of one request are here; the others have
-// files of their own.
+// server implements the KV service. This file has the single-request calls.
 type server struct {
 	kvpb.UnimplementedKVServer
-	control  *control
-	config   Config
-	held     *held
-	scans    chan struct{} // one place for each scan under way
-	stopping <-chan struct{}
+	control   *control
+	config    Config
+	responses *responseLimiter
+	scans     chan struct{} // semaphore for running scans
+	stopping  <-chan struct{}
 }
 
 func (s *server) Get(ctx context.Context, r *kvpb.GetRequest) (*kvpb.GetResponse, error) {
@@ -66,38 +65,37 @@ func (s *server) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kv
 	return answer.GetBatchWrite(), err
 }
 
-// do carries one request out and waits for its answer.
+// do executes one request and waits for its response.
 func (s *server) do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
-	if d := first(check(r), s.welcome()); d != nil {
+	if d := first(check(r), s.checkServing()); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	answers := make(chan *kvpb.Response, 1)
 	s.control.start(ctx, r, s.deadline(ctx), func(answer *kvpb.Response) { answers <- answer })
 	select {
 	case answer := <-answers:
-		return told(answer)
+		return unwrap(answer)
 	case <-ctx.Done():
 	}
-	if left(ctx) {
-		return nil, status.FromContextError(ctx.Err()).Err() // for nobody
+	if clientGone(ctx) {
+		return nil, status.FromContextError(ctx.Err()).Err() // the client is gone
 	}
-	return told(<-answers)
+	return unwrap(<-answers)
 }
 
-func told(answer *kvpb.Response) (*kvpb.Response, error) {
+func unwrap(answer *kvpb.Response) (*kvpb.Response, error) {
 	if d := answer.GetError(); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	return answer, nil
 }
 
-// left reports whether the client of a context that ended went away. A deadline
-// that passed is another matter: the flight's own is earlier, so it lands at
-// this moment, and knows what the call may have done.
-func left(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
+// clientGone reports whether a finished context was canceled. If its deadline passed instead,
+// wait for the flight: its deadline is earlier, and it knows whether the call may have taken
+// effect.
+func clientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
 
-// deadline ends a little before the client's, so that an answer which says what
-// happened reaches it in time.
+// deadline is slightly before the client's, so that the error reaches it in time.
 func (s *server) deadline(ctx context.Context) time.Time {
 	at, ok := ctx.Deadline()
 	if !ok {
@@ -106,8 +104,8 @@ func (s *server) deadline(ctx context.Context) time.Time {
 	return at.Add(-min(time.Until(at)/10, 50*time.Millisecond))
 }
 
-// welcome is nil unless the router is stopping.
-func (s *server) welcome() *kvpb.ErrorDetail {
+// checkServing returns an error if the router is stopping.
+func (s *server) checkServing() *kvpb.ErrorDetail {
 	select {
 	case <-s.stopping:
 		return kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "this router is stopping: use another")

@@ -178,9 +178,9 @@ func TestBatchGetOfLargeValues(t *testing.T) {
 	}
 }
 
-// A router without routes says so on every door, and does not exit.
+// A router without routes says so on every frontend, and does not exit.
 func TestNotReady(t *testing.T) {
-	h := &house{}
+	h := &fixture{}
 	h.serve(t, router.Config{Placement: routertest.Unreachable{}})
 	ctx := within(t, 10*time.Second)
 	_, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("k")})
@@ -208,7 +208,7 @@ func TestNotReady(t *testing.T) {
 	}
 }
 
-func TestDoors(t *testing.T) {
+func TestFrontends(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	h.put(t, "k", "v")
 	ctx := within(t, 10*time.Second)
@@ -236,7 +236,7 @@ func TestDoors(t *testing.T) {
 	_ = stream.CloseSend()
 }
 
-func healthOf(t *testing.T, h *house) healthpb.HealthCheckResponse_ServingStatus {
+func healthOf(t *testing.T, h *fixture) healthpb.HealthCheckResponse_ServingStatus {
 	t.Helper()
 	got, err := healthpb.NewHealthClient(h.conn).Check(within(t, 5*time.Second), &healthpb.HealthCheckRequest{})
 	if err != nil {
@@ -245,7 +245,7 @@ func healthOf(t *testing.T, h *house) healthpb.HealthCheckResponse_ServingStatus
 	return got.Status
 }
 
-func page(t *testing.T, h *house, path string) (int, string) {
+func page(t *testing.T, h *fixture, path string) (int, string) {
 	t.Helper()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + h.router.MetricsAddr() + path)

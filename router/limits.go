@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// check refuses a request that no store would take, before it costs anything.
-// It returns nil if there is nothing to say.
+// check rejects a request that no store would accept.
 func check(r *kvpb.Request) *kvpb.ErrorDetail {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
@@ -15,7 +14,7 @@ func check(r *kvpb.Request) *kvpb.ErrorDetail {
 	case *kvpb.Request_BatchWrite:
 		return write.CheckBatch(call.BatchWrite)
 	case nil:
-		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request asks for nothing")
+		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request has no operation")
 	}
 	if w := write.Of(r); w.Op != 0 {
 		return w.Check()
@@ -34,8 +33,8 @@ func first(details ...*kvpb.ErrorDetail) *kvpb.ErrorDetail {
 
 func checkKey(key []byte) *kvpb.ErrorDetail { return write.Refusal(command.CheckKey(key)) }
 
-// checkRange checks the bounds of a scan or a range deletion. The start may be a
-// byte longer than a key: so begins what is behind the longest.
+// checkRange checks the bounds of a scan or range deletion. The start may be one byte longer
+// than a key, to resume after a key of maximum length.
 func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
 	if len(prefix) > 0 && len(start)+len(end) > 0 {
 		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a range is either a prefix, or a start and an end")
@@ -49,7 +48,7 @@ func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// keyOf is the key that decides the shard; nil for what is bound to a shard.
+// keyOf returns the routing key, or nil for a request that is pinned to a shard.
 func keyOf(r *kvpb.Request) []byte {
 	if get := r.GetGet(); get != nil {
 		return get.Key

@@ -13,9 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// merge yields the records of all shards in key order. Each shard has a cursor
-// that holds one page and has the next one under way, so a record leaves as
-// soon as every shard has shown its next key.
+// merge yields the records of all shards in key order. Each shard's cursor holds one page and
+// prefetches the next. A record is yielded once every shard's next key is known.
 //
 // Owned by the goroutine of the Scan call.
 type merge struct {
@@ -27,8 +26,8 @@ type merge struct {
 	cursors []*cursor // a heap by the first record; none is empty
 }
 
-// fetcher asks a shard for a page and hands it to land, exactly once.
-type fetcher func(ctx context.Context, from pinned, page *kvpb.ScanPageRequest, land func(*kvpb.Response))
+// fetcher requests a page from a shard and calls respond exactly once.
+type fetcher func(ctx context.Context, from pinned, page *kvpb.ScanPageRequest, respond func(*kvpb.Response))
 
 // span is what a scan asks of every shard.
 type span struct {
@@ -55,15 +54,15 @@ func newMerge(ctx context.Context, table *routes.Table, r *kvpb.ScanRequest, ask
 	page := min(command.MaxValue, max(minPageBytes, window/(2*len(shards))))
 	for _, route := range shards {
 		c := &cursor{
-			merge: m,
-			from:  pinned{route.Shard, route.Epoch.Version},
-			rest:  m.asked,
-			page:  min(firstPageBytes, page),
-			max:   page,
-			next:  make(chan *kvpb.Response, 1),
-			more:  true,
+			merge:     m,
+			from:      pinned{route.Shard, route.Epoch.Version},
+			remaining: m.asked,
+			page:      min(firstPageBytes, page),
+			max:       page,
+			next:      make(chan *kvpb.Response, 1),
+			more:      true,
 		}
-		c.ask()
+		c.requestPage()
 		m.cursors = append(m.cursors, c)
 	}
 	return m
@@ -79,7 +78,7 @@ func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
 	if d != nil {
 		return s, d
 	}
-	s.pass(last)
+	s.skipPast(last)
 	return s, nil
 }
 
@@ -90,8 +89,8 @@ func bounds(prefix, start, end []byte) (from, to []byte) {
 	return start, end
 }
 
-// pass leaves a key behind.
-func (s *span) pass(key []byte) {
+// skipPast narrows the span to the keys that follow key in scan order.
+func (s *span) skipPast(key []byte) {
 	if s.reverse {
 		s.end = key
 		return
@@ -104,7 +103,7 @@ func (m *merge) begin() error {
 	all := m.cursors
 	m.cursors = m.cursors[:0:0]
 	for _, c := range all {
-		more, err := c.turn()
+		more, err := c.nextPage()
 		if err != nil {
 			return err
 		}
@@ -129,10 +128,10 @@ func (m *merge) pop() (*kvpb.Record, error) {
 	if m.limit == 0 {
 		return record, nil
 	}
-	return record, m.settle(c)
+	return record, m.fixHeap(c)
 }
 
-// more reports whether anything may be left behind the last record.
+// more reports whether records may follow the last one returned.
 func (m *merge) more() bool {
 	for i, c := range m.cursors {
 		if i > 0 || len(c.records) > 0 || c.more {
@@ -142,13 +141,13 @@ func (m *merge) more() bool {
 	return false
 }
 
-// settle restores the heap after the first cursor has moved on.
-func (m *merge) settle(c *cursor) error {
+// fixHeap restores the heap after the first cursor has moved on.
+func (m *merge) fixHeap(c *cursor) error {
 	if len(c.records) > 0 {
 		heap.Fix(m, 0)
 		return nil
 	}
-	more, err := c.turn()
+	more, err := c.nextPage()
 	if err != nil {
 		return err
 	}
@@ -183,29 +182,29 @@ func (m *merge) precedes(a, b []byte) bool {
 
 func (m *merge) Swap(i, j int) { m.cursors[i], m.cursors[j] = m.cursors[j], m.cursors[i] }
 
-// Push and Pop are not needed: cursors leave by settle and none joins.
+// Push and Pop are unused: fixHeap removes cursors and none are added.
 func (m *merge) Push(any) { panic("a merge takes no further cursors") }
-func (m *merge) Pop() any { panic("a cursor leaves a merge by settle") }
+func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 
 // cursor is one shard's part of a scan.
 type cursor struct {
-	merge *merge
-	from  pinned
-	rest  span // what has not been asked for, or is being asked for
-	page  int  // bytes of the next page; doubles up to max
-	max   int
-	pages int // asked for
+	merge     *merge
+	from      pinned
+	remaining span // the range not yet received
+	page      int  // bytes of the next page; doubles up to max
+	max       int
+	pages     int // asked for
 
-	records []*kvpb.Record
-	more    bool                // the shard may have more behind the records
-	next    chan *kvpb.Response // the page under way
-	flying  bool                // there is one
+	records  []*kvpb.Record
+	more     bool                // the shard may have more records
+	next     chan *kvpb.Response // the page in flight
+	fetching bool                // a page is in flight
 }
 
 func (c *cursor) head() []byte { return c.records[0].Key }
 
-// share is about how many of the records still wanted are this shard's. Keys are
-// spread by their hashes, so that few shards have much more than the mean.
+// share estimates this shard's part of the remaining limit. Keys are hashed, so few shards
+// have much more than the mean.
 func (c *cursor) share() uint64 {
 	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
 		return c.merge.limit
@@ -217,34 +216,33 @@ func (c *cursor) share() uint64 {
 // maxDoublings bounds how far pages grow beyond the share.
 const maxDoublings = 16
 
-// ask sends for the next page. A shard that has more than its share, because keys
-// have a tag in common, is asked for twice as many with each page.
-func (c *cursor) ask() {
+// requestPage requests the next page. The limit doubles with each page, because keys with a
+// common tag can give a shard more than its share.
+func (c *cursor) requestPage() {
 	limit := uint32(min(c.merge.limit, c.share()<<min(c.pages, maxDoublings), math.MaxUint32))
 	r := &kvpb.ScanPageRequest{
-		Start: c.rest.start, End: c.rest.end, Limit: limit, MaxBytes: uint32(c.page),
-		Reverse: c.rest.reverse, KeysOnly: c.rest.keysOnly, Stale: c.rest.stale,
+		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
+		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 	}
 	c.page = min(2*c.page, c.max)
 	c.pages++
-	c.flying = true
+	c.fetching = true
 	next := c.next
 	c.merge.fetch(c.merge.ctx, c.from, r, func(answer *kvpb.Response) { next <- answer })
 }
 
-// turn puts the next page in place of the empty one, and sends for the one
-// behind it unless it is likely that nobody will want that. It is false at the
-// end of the shard. A page may be empty because all that it passed had expired.
-func (c *cursor) turn() (bool, error) {
+// nextPage loads the next page and prefetches another if it is likely to be needed. It returns
+// false at the end of the shard. A page is empty if all its keys had expired.
+func (c *cursor) nextPage() (bool, error) {
 	c.records = nil
 	for c.more && len(c.records) == 0 {
-		if !c.flying {
-			c.ask()
+		if !c.fetching {
+			c.requestPage()
 		}
 		var answer *kvpb.Response
 		select {
 		case answer = <-c.next:
-			c.flying = false
+			c.fetching = false
 		case <-c.merge.ctx.Done():
 			return false, c.merge.ctx.Err()
 		}
@@ -259,9 +257,9 @@ func (c *cursor) turn() (bool, error) {
 		if !c.more {
 			break
 		}
-		c.rest.pass(page.Last)
+		c.remaining.skipPast(page.Last)
 		if uint64(len(c.records)) < c.share() {
-			c.ask()
+			c.requestPage()
 		}
 	}
 	return len(c.records) > 0, nil
@@ -273,15 +271,15 @@ func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 	if n := len(page.Records); page.More && len(page.Last) == 0 && n > 0 {
 		page.Last = page.Records[n-1].Key // a store of an earlier version
 	}
-	if page.More && !c.rest.holds(page.Last) {
-		return fault(c.from.shard, "a page that goes on outside of what was asked for")
+	if page.More && !c.remaining.holds(page.Last) {
+		return fault(c.from.shard, "a page that continues outside the requested range")
 	}
 	for i, r := range c.records {
 		if i > 0 && !c.merge.precedes(c.records[i-1].Key, r.Key) {
 			return fault(c.from.shard, fmt.Sprintf("key %q out of order", r.Key))
 		}
-		if !c.rest.holds(r.Key) {
-			return fault(c.from.shard, fmt.Sprintf("key %q, which lies outside of what was asked for", r.Key))
+		if !c.remaining.holds(r.Key) {
+			return fault(c.from.shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
 		}
 	}
 	return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// metrics counts what flights do. The counters of every call are made ahead:
-// looking one up by its labels would cost more than the rest of the counting.
+// metrics instruments flights. Per-call counters are resolved up front, because a label lookup
+// costs more than the counting.
 type metrics struct {
 	requests *prometheus.CounterVec
 	retries  *prometheus.CounterVec
@@ -34,7 +34,7 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 			Name: "miruvor_router_requests_total", Help: "Requests by call and outcome: ok, or the reason of the failure.",
 		}, []string{"call", "outcome"}),
 		retries: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "miruvor_router_retries_total", Help: "Attempts that failed and were made again, by reason.",
+			Name: "miruvor_router_retries_total", Help: "Retried attempts, by reason.",
 		}, []string{"reason"}),
 		batches: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "miruvor_router_batch_requests", Help: "Requests per message sent to a store.",
@@ -45,15 +45,15 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 		}),
 		calls: map[string]callMetrics{},
 	}
-	c.admission.turnedAway = prometheus.NewCounterVec(prometheus.CounterOpts{
+	c.admission.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_turned_away_total", Help: "Requests answered BUSY by this router itself, by cause.",
 	}, []string{"cause"})
-	for _, cause := range []string{tooMany, tooMuch, tooSlow, untaken, crowded, stuck} {
-		c.admission.turnedAway.WithLabelValues(cause) // or the first of them would make no rate
+	for _, cause := range []string{causeRequests, causeBytes, causeQueueDelay, causeUnsent, causeConnections, causeWaiting} {
+		c.admission.rejected.WithLabelValues(cause) // start at zero, so rate() sees the first rejection
 	}
 	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // the metric exists before the first retry
 	stages := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "miruvor_router_stage_seconds", Help: "Where the time of answered requests went: in the router, on the wire, in the store.",
+		Name: "miruvor_router_stage_seconds", Help: "Latency of successful requests by stage: router, wire or store.",
 		Buckets: prometheus.ExponentialBuckets(0.00005, 4, 10),
 	}, []string{"stage"})
 	for i, stage := range []string{"router", "wire", "store"} {
@@ -66,10 +66,10 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 	for _, call := range append(command.Names(), "get", "batch_write", "delete_page", "scan_page") {
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), seconds.WithLabelValues(call)}
 	}
-	r.MustRegister(m.requests, m.retries, m.batches, m.slow, c.admission.turnedAway, stages, seconds)
+	r.MustRegister(m.requests, m.retries, m.batches, m.slow, c.admission.rejected, stages, seconds)
 	r.MustRegister(
-		gauge("inflight_requests", "Requests under way.", func() float64 { return float64(c.admission.requests.Load()) }),
-		gauge("inflight_bytes", "Bytes of the requests under way.", func() float64 { return float64(c.admission.bytes.Load()) }),
+		gauge("inflight_requests", "Requests in flight.", func() float64 { return float64(c.admission.requests.Load()) }),
+		gauge("inflight_bytes", "Bytes of the requests in flight.", func() float64 { return float64(c.admission.bytes.Load()) }),
 		gauge("routes_version", "Counter part of the route table's version.", ofTable(c.cache, func(t *routes.Table) float64 {
 			return float64(t.Version.GetCounter())
 		})),
@@ -93,7 +93,7 @@ func ofTable(c *routes.Cache, value func(*routes.Table) float64) func() float64 
 	}
 }
 
-func (m *metrics) landed(f *flight, r *kvpb.Response, s stages) {
+func (m *metrics) record(f *flight, r *kvpb.Response, s stages) {
 	name := nameOf(f.request)
 	call := m.calls[name]
 	call.seconds.Observe(s.total.Seconds())

@@ -18,7 +18,7 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
-// What is under way is bounded in bytes too: a put that does not fit is turned
+// What is in flight is bounded in bytes too: a put that does not fit is turned
 // away at once, and one alone may be as large as it likes.
 func TestBytesUnderWayAreBounded(t *testing.T) {
 	h := open(t, 4, router.Config{MaxInflightBytes: 10_000})
@@ -58,7 +58,7 @@ func TestBytesUnderWayAreBounded(t *testing.T) {
 
 // A store that takes nothing makes a queue here. Who asks of it then is turned
 // away at once, who asks of another is served.
-func TestNobodyQueuesForAStoreThatDoesNotKeepUp(t *testing.T) {
+func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 	h := open(t, 4, router.Config{MaxQueueDelay: 20 * time.Millisecond})
 	keys := keysOfStores(h, 2)
 	h.get(t, keys[0]) // the connections are there
@@ -152,7 +152,7 @@ func (j *journal) slow(t *testing.T) (lines []map[string]any) {
 
 // A slow request is told of with the shard, the store, and where its time went;
 // a fast one is not.
-func TestSlowRequestsAreToldOf(t *testing.T) {
+func TestSlowRequestsAreLogged(t *testing.T) {
 	var j journal
 	h := open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -186,7 +186,7 @@ func TestSlowRequestsAreToldOf(t *testing.T) {
 	}
 }
 
-// A store that is slow for everybody does not fill the log.
+// A store that is slow foreverybody does not fill the log.
 func TestTheSlowLogIsBounded(t *testing.T) {
 	var j journal
 	h := open(t, 4, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})

@@ -18,7 +18,7 @@ import (
 )
 
 // page reads one page, and where the next one begins.
-func (h *house) page(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, next []byte, err error) {
+func (h *fixture) page(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, next []byte, err error) {
 	t.Helper()
 	s, err := h.kv.Scan(within(t, 20*time.Second), r)
 	for err == nil {
@@ -69,7 +69,7 @@ func TestPagesMissNoKeyThatStays(t *testing.T) {
 
 // sweepPassing fills ranges between the keys that stay and deletes them again, and
 // counts them.
-func (h *house) sweepPassing(t *testing.T) (swept *atomic.Int64, stop func()) {
+func (h *fixture) sweepPassing(t *testing.T) (swept *atomic.Int64, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	swept = new(atomic.Int64)
 	sweep := func(prefix string) error {

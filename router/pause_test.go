@@ -22,28 +22,27 @@ func TestAttemptsThatFollowedHintsDoNotMakePausesLonger(t *testing.T) {
 		landed := make(chan time.Time, 1)
 		f := &flight{
 			control: c, ctx: t.Context(), request: &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{}}},
-			attempts: maxSwift, swift: maxSwift, deadline: time.Now().Add(time.Minute),
-			land: func(*kvpb.Response) { landed <- time.Now() },
+			attempts: maxFastRetries, fastRetries: maxFastRetries, deadline: time.Now().Add(time.Minute),
+			respond: func(*kvpb.Response) { landed <- time.Now() },
 		}
 		began := time.Now()
-		f.rest(kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "nobody leads yet"), move, 0)
+		f.retryLater(kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "no leader yet"), retryOther, 0)
 		if paused := (<-landed).Sub(began); paused > 2*firstPause {
 			t.Errorf("it paused for %v", paused)
 		}
 	})
 }
 
-// Who fetches great values waits for clients that never take theirs once, not each
-// time.
-func TestClientsThatNeverTakeHoldUpGreatValuesOnce(t *testing.T) {
+// Clients that never read delay large values only once.
+func TestStalledClientsDelayLargeValuesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &budget.Budget{Max: 256 << 20}
 		h.ForceAcquire(200 << 20)
-		g := newGreatValues(h)
+		g := newLargeValueLimiter(h)
 		fetch := func(times int) time.Duration {
 			began := time.Now()
 			for range times {
-				leave, err := g.enter(t.Context(), maxGreatBytes)
+				leave, err := g.acquire(t.Context(), maxLargeBytes)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -51,39 +50,39 @@ func TestClientsThatNeverTakeHoldUpGreatValuesOnce(t *testing.T) {
 			}
 			return time.Since(began)
 		}
-		if took := fetch(20); took < patience || took > 2*patience {
+		if took := fetch(20); took < drainTimeout || took > 2*drainTimeout {
 			t.Errorf("it took %v", took)
 		}
 		h.ForceAcquire(40 << 20) // of another client that does not
-		if took := fetch(20); took < patience || took > 2*patience {
+		if took := fetch(20); took < drainTimeout || took > 2*drainTimeout {
 			t.Errorf("with one more it took %v", took)
 		}
 		h.Release(240 << 20) // they have left
 		if took := fetch(20); took > 0 {
-			t.Errorf("with nobody to wait for it took %v", took)
+			t.Errorf("with no client to wait for it took %v", took)
 		}
 		h.ForceAcquire(140 << 20) // of clients that may yet take them
-		if took := fetch(1); took < patience {
+		if took := fetch(1); took < drainTimeout {
 			t.Errorf("new ones were waited for for %v", took)
 		}
 	})
 }
 
-// Great values of a store that does not answer keep no room from those of others.
-func TestAStoreThatDoesNotAnswerKeepsNoRoom(t *testing.T) {
+// An unresponsive store loses its reservations.
+func TestUnresponsiveStoreLosesItsReservation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGreatValues(&budget.Budget{Max: 256 << 20})
+		g := newLargeValueLimiter(&budget.Budget{Max: 256 << 20})
 		began := time.Now()
-		silent, err := g.enter(t.Context(), maxGreatBytes)
+		silent, err := g.acquire(t.Context(), maxLargeBytes)
 		if err != nil {
 			t.Fatal(err)
 		}
-		leave, err := g.enter(t.Context(), maxGreatBytes)
-		if took := time.Since(began); err != nil || took > storePatience {
+		leave, err := g.acquire(t.Context(), maxLargeBytes)
+		if took := time.Since(began); err != nil || took > reservationTimeout {
 			t.Fatalf("the next came after %v, %v", took, err)
 		}
 		silent() // after all
-		if g.room.TryAcquire(1) {
+		if g.memory.TryAcquire(1) {
 			t.Error("room was given back twice")
 		}
 		leave()

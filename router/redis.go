@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/router/resp"
 )
 
-// redis is the door for Redis clients: the protocol, and flights behind it.
+// redis is the frontend for Redis clients.
 type redis struct {
 	protocol *resp.Server
 	listener net.Listener
 }
 
-// openRedis opens the door, if it has an address.
+// openRedis opens the frontend, if it has an address.
 func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	if r.config.RedisAddr == Off {
 		return nil
@@ -45,7 +45,7 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	}
 	protocol.Register(registry)
 	r.redis = &redis{protocol, l}
-	r.doors = append(r.doors, r.redis)
+	r.frontends = append(r.frontends, r.redis)
 	return nil
 }
 
@@ -60,7 +60,7 @@ func (r *Router) RedisAddr() string {
 // Serve serves until Drain.
 func (d *redis) Serve() error { return d.protocol.Serve(context.Background(), d.listener) }
 
-// Drain lets commands under way end, but not beyond ctx.
+// Drain lets commands in flight end, but not beyond ctx.
 func (d *redis) Drain(ctx context.Context) {
 	d.Close()
 	d.protocol.Stop(ctx)
@@ -68,17 +68,17 @@ func (d *redis) Drain(ctx context.Context) {
 
 func (d *redis) Close() { _ = d.listener.Close() }
 
-// redisStore is the router as the Redis protocol needs it.
+// redisStore adapts the router to resp.Store.
 type redisStore struct{ *server }
 
 // Start begins a flight. There are no deadlines in the Redis protocol, so each
 // request has the default one.
-func (s redisStore) Start(ctx context.Context, r *kvpb.Request, land func(*kvpb.Response)) {
-	if d := first(check(r), s.welcome()); d != nil {
-		land(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})
+func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
+	if d := first(check(r), s.checkServing()); d != nil {
+		respond(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})
 		return
 	}
-	s.control.start(ctx, r, time.Now().Add(s.config.DefaultTimeout), land)
+	s.control.start(ctx, r, time.Now().Add(s.config.DefaultTimeout), respond)
 }
 
 // Scan yields the merged records of all shards until yield has enough.
@@ -96,7 +96,7 @@ func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*k
 	})
 }
 
-// DeleteRange removes keys step by step; nobody hears of the steps.
+// DeleteRange deletes keys in steps, without reporting progress.
 func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error {
 	return s.deleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
 }

@@ -131,10 +131,10 @@ func TestAStopAnswersWhatRedisClientsHaveAsked(t *testing.T) {
 	}
 }
 
-func TestTheRedisDoorSpeaksTLS(t *testing.T) {
+func TestTheRedisFrontendSpeaksTLS(t *testing.T) {
 	cert, key := selfSigned(t)
 	h := open(t, 1, router.Config{TLS: tlsconfig.Files{Cert: cert, Key: key}})
-	// Nobody checks the name here: what matters is that plain text is not spoken.
+	// The host name is not verified: this only tests for encryption.
 	c, err := tls.Dial("tcp", h.router.RedisAddr(), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ func TestTheRedisDoorSpeaksTLS(t *testing.T) {
 	}
 }
 
-func TestTheRedisDoorCanBeClosed(t *testing.T) {
+func TestTheRedisFrontendCanBeClosed(t *testing.T) {
 	r, err := router.New(router.Config{Addr: "127.0.0.1:0", RedisAddr: router.Off, HTTPAddr: "127.0.0.1:0", MetricsAddr: "127.0.0.1:0", Placement: routertest.Unreachable{}})
 	if err != nil {
 		t.Fatal(err)

@@ -84,7 +84,7 @@ func TestRetryTable(t *testing.T) {
 	}
 }
 
-func failOnce(h *house, reason kvpb.Reason) {
+func failOnce(h *fixture, reason kvpb.Reason) {
 	var failed atomic.Bool
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if failed.Swap(true) {
@@ -151,20 +151,20 @@ func TestRefusedAfterUnknownIsUnknown(t *testing.T) {
 			apply()
 			return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "after it was applied")), true
 		}
-		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "nobody leads")), true
+		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "no leader")), true
 	})
 	err := inTime(t, func() error {
 		asked.Store(0)
 		_, err := h.kv.Increment(within(t, time.Second), &kvpb.IncrementRequest{Key: []byte("k"), Delta: 1})
 		return err
 	})
-	// The reason is that of the first attempt, or that the last was under way still.
+	// The reason is that of the first attempt, or that the last was in flight still.
 	if kvpb.DetailOf(err).GetKind() != kvpb.Kind_KIND_UNKNOWN || asked.Load() < 2 {
 		t.Fatalf("after %d attempts: %v", asked.Load(), err)
 	}
 }
 
-// A write that its own shard has forgotten is not sent again for ever.
+// A write that its own shard has forgotten is not sent again forever.
 func TestAForgottenWriteIsUnknown(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	failOnce(h, kvpb.Reason_REASON_SESSION_EXPIRED)
@@ -199,7 +199,7 @@ func TestARouterWhoseClockLagsIsCorrected(t *testing.T) {
 	}
 }
 
-// A read that was under way when the store died is asked of the next leader.
+// A read that was in flight when the store died is asked of the next leader.
 func TestConnectionLostUnderARead(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "v")
@@ -231,20 +231,19 @@ func TestLeaderIsFoundByAsking(t *testing.T) {
 	}
 }
 
-// While a leadership is handed over, the stores name the heir for no term, which
-// is no news to the router. At least every other attempt goes to the heir all the
-// same, though it refuses the first ones.
-func TestTheHeirIsAskedAgain(t *testing.T) {
+// During a leader transfer, hints name the transferee without a term and do not change the
+// routes. At least every other attempt must still go there, although it refuses at first.
+func TestTransfereeIsRetried(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "v")
-	const heir, early = 3, 4
+	const transferee, early = 3, 4
 	var asked []ident.StoreID
 	var refused int
 	h.Play(func(store ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		asked = append(asked, store) // one request, so one attempt at a time
 		d := kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "the leadership is on its way")
-		if store != heir {
-			d.Leader = &kvpb.LeaderHint{Store: heir, Generation: 1}
+		if store != transferee {
+			d.Leader = &kvpb.LeaderHint{Store: transferee, Generation: 1}
 		} else if refused++; refused > early {
 			return apply(), true
 		}
@@ -252,7 +251,7 @@ func TestTheHeirIsAskedAgain(t *testing.T) {
 	})
 	h.put(t, "k", "w")
 	for i := range asked[1:] {
-		if asked[i] != heir && asked[i+1] != heir {
+		if asked[i] != transferee && asked[i+1] != transferee {
 			t.Fatalf("asked were %v", asked)
 		}
 	}
@@ -276,7 +275,7 @@ func TestDeadlines(t *testing.T) {
 	began := time.Now()
 	_, err := h.kv.Put(context.Background(), &kvpb.PutRequest{Key: []byte("k")})
 	if d := kvpb.DetailOf(err); d.GetReason() != kvpb.Reason_REASON_DEADLINE_PASSED || time.Since(began) > 3*time.Second {
-		t.Errorf("a write without a deadline that nobody answered: %v after %v", err, time.Since(began))
+		t.Errorf("a write without a deadline that got no response: %v after %v", err, time.Since(began))
 	}
 	// The client's own deadline counts, if it set one.
 	err = inTime(t, func() error {
@@ -284,14 +283,14 @@ func TestDeadlines(t *testing.T) {
 		return err
 	})
 	if d := kvpb.DetailOf(err); d.GetReason() != kvpb.Reason_REASON_DEADLINE_PASSED || d.Kind != kvpb.Kind_KIND_UNKNOWN {
-		t.Errorf("a write that nobody answered: %v", err)
+		t.Errorf("a write that got no response: %v", err)
 	}
 	err = inTime(t, func() error {
 		_, err := h.kv.Get(within(t, 300*time.Millisecond), &kvpb.GetRequest{Key: []byte("k")})
 		return err
 	})
 	if d := kvpb.DetailOf(err); d.GetReason() != kvpb.Reason_REASON_DEADLINE || d.Kind != kvpb.Kind_KIND_REFUSED {
-		t.Errorf("a read that nobody answered: %v", err)
+		t.Errorf("a read that got no response: %v", err)
 	}
 }
 
@@ -376,7 +375,7 @@ func TestRouterInflightIsBounded(t *testing.T) {
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	first := make(chan error, 1)
-	go func() { // it is under way until the second is answered
+	go func() { // it is in flight until the second is answered
 		_, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("a")})
 		first <- err
 	}()

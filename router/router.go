@@ -34,10 +34,10 @@ type Router struct {
 	pool      *backend.Pool
 	control   *control
 
-	grpc      *grpcDoor
-	redis     *redis       // nil: there is none
-	http      *rest.Server // nil: there is none
-	doors     []door       // all that there are
+	grpc      *grpcFrontend
+	redis     *redis       // nil if disabled
+	http      *rest.Server // nil if disabled
+	frontends []frontend   // all enabled ones
 	telemetry *telemetry.Server
 	leaving   chan struct{} // closed when Run is told to stop
 	stopping  chan struct{} // closed when new requests are turned away
@@ -51,7 +51,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.join, r.connect, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.connectStores, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -63,10 +63,10 @@ func New(c Config) (*Router, error) {
 // Addr is where clients reach the router over gRPC.
 func (r *Router) Addr() string { return r.grpc.Addr() }
 
-// MetricsAddr is where people and monitoring do.
+// MetricsAddr returns the address of metrics, health checks and profiles.
 func (r *Router) MetricsAddr() string { return r.telemetry.Addr() }
 
-// Ready says what keeps the router from serving, nil if nothing does.
+// Ready returns why the router cannot serve, or nil.
 func (r *Router) Ready() error {
 	select {
 	case <-r.leaving:
@@ -76,17 +76,17 @@ func (r *Router) Ready() error {
 	}
 }
 
-// Run serves until ctx ends, then lets requests under way finish within the
+// Run serves until ctx ends, then lets requests in flight finish within the
 // configured time.
 func (r *Router) Run(ctx context.Context) error {
 	defer r.release()
 	g, ctx := errgroup.WithContext(ctx)
-	for _, d := range r.doors {
+	for _, d := range r.frontends {
 		g.Go(d.Serve)
 	}
 	g.Go(r.telemetry.Serve)
 	g.Go(func() error {
-		r.cache.Watch(ctx, r.placement, r.learned, r.config.Log)
+		r.cache.Watch(ctx, r.placement, r.onRoutes, r.config.Log)
 		return nil
 	})
 	g.Go(func() error { return r.attach(ctx) })
@@ -95,12 +95,12 @@ func (r *Router) Run(ctx context.Context) error {
 		r.stop()
 		return nil
 	})
-	r.config.Log.Info("router serves", "addr", r.Addr(), "redis", r.RedisAddr(), "http", r.HTTPAddr(), "metrics", r.MetricsAddr(), "pd", r.config.PD)
+	r.config.Log.Info("router started", "addr", r.Addr(), "redis", r.RedisAddr(), "http", r.HTTPAddr(), "metrics", r.MetricsAddr(), "pd", r.config.PD)
 	return g.Wait()
 }
 
-// join prepares the way to the placement driver.
-func (r *Router) join(*prometheus.Registry) error {
+// connectPD creates the placement driver client.
+func (r *Router) connectPD(*prometheus.Registry) error {
 	if r.placement != nil {
 		return nil
 	}
@@ -113,8 +113,8 @@ func (r *Router) join(*prometheus.Registry) error {
 	return err
 }
 
-// connect prepares the way to the stores.
-func (r *Router) connect(registry *prometheus.Registry) error {
+// connectStores creates the connection pool and the state that flights share.
+func (r *Router) connectStores(registry *prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {
 		return err
@@ -137,13 +137,13 @@ func (r *Router) connect(registry *prometheus.Registry) error {
 	return err
 }
 
-// listen opens the front doors.
+// listen opens all ports.
 func (r *Router) listen(registry *prometheus.Registry) error {
 	s := &server{
 		control: r.control, config: r.config, scans: make(chan struct{}, r.config.MaxScans), stopping: r.stopping,
-		held: &held{budget: &budget.Budget{Max: r.config.MaxHeldBytes}, admission: &r.control.admission},
+		responses: &responseLimiter{budget: &budget.Budget{Max: r.config.MaxHeldBytes}, admission: &r.control.admission},
 	}
-	r.control.great = newGreatValues(s.held.budget)
+	r.control.large = newLargeValueLimiter(s.responses.budget)
 	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {
 			return err
@@ -154,13 +154,13 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 	return err
 }
 
-// learned is shown every table that the placement driver sends.
-func (r *Router) learned(t *routes.Table) {
+// onRoutes is called with every table from the placement driver.
+func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
 	r.grpc.setHealth(healthpb.HealthCheckResponse_SERVING)
 }
 
-// attach keeps this router listed for clients that ask who serves.
+// attach keeps this router registered for discovery.
 func (r *Router) attach(ctx context.Context) error {
 	self := &pdpb.RouterReport{
 		GrpcAddr: r.config.Advertise, MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
@@ -175,12 +175,12 @@ func (r *Router) attach(ctx context.Context) error {
 	return nil
 }
 
-// advertised is what clients are told of a further door: its address, with the
-// host that they are told for the first one if the door is open to all.
+// advertised returns the address to publish for a listener. A wildcard host is replaced by the
+// host of Config.Advertise.
 func (r *Router) advertised(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return "" // no such door
+		return "" // the listener is disabled
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		if told, _, err := net.SplitHostPort(r.config.Advertise); err == nil {
@@ -190,10 +190,9 @@ func (r *Router) advertised(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// stop leaves, turns new requests away, waits for those under way and closes
-// the doors.
+// stop reports not ready, waits for LeaveDelay, rejects new requests and drains the frontends.
 func (r *Router) stop() {
-	r.config.Log.Info("router stops", "inflight", r.control.admission.requests.Load())
+	r.config.Log.Info("router stopping", "inflight", r.control.admission.requests.Load())
 	r.grpc.health.Shutdown()
 	close(r.leaving)
 	<-time.After(r.config.LeaveDelay)
@@ -203,7 +202,7 @@ func (r *Router) stop() {
 	defer cancel()
 	cut := context.AfterFunc(ctx, func() { r.control.closing.Store(true) })
 	var drained sync.WaitGroup
-	for _, d := range r.doors {
+	for _, d := range r.frontends {
 		drained.Go(func() { d.Drain(ctx) })
 	}
 	drained.Wait()
@@ -213,12 +212,12 @@ func (r *Router) stop() {
 	_ = r.telemetry.Close(ctx) // it has nothing to lose
 }
 
-// release gives back what New took. It may be called after stop.
+// release frees the resources of New. It may be called after stop.
 func (r *Router) release() {
 	if r.pool != nil {
 		r.pool.Close()
 	}
-	for _, d := range r.doors {
+	for _, d := range r.frontends {
 		d.Close()
 	}
 	if r.telemetry != nil {

@@ -15,8 +15,8 @@ const (
 	scanMessageRecords = 512
 )
 
-// Scan sends the records of all shards in key order. gRPC would wait for ever for
-// a client that reads no further, so that a goroutine waits in place of the scan.
+// Scan sends the records of all shards in key order. Send blocks forever if the client stops
+// reading, so it runs on another goroutine and the scan can time out.
 func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	messages, taken := make(chan *kvpb.ScanResponse), make(chan error, 1)
 	defer close(messages)
@@ -31,7 +31,7 @@ func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvp
 		case err := <-taken:
 			return err
 		case <-time.After(s.config.ScanPatience):
-			return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client took no records for %v, so that others may scan: go on behind the last record", s.config.ScanPatience)
+			return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "scan canceled because the client read no records for %v: resume after the last record", s.config.ScanPatience)
 		}
 	})
 }
@@ -39,19 +39,19 @@ func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvp
 // Records hands the records of all shards to send, in key order. A slow client
 // holds up its own scan and no more than its window of memory.
 func (s *server) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-	return s.scan(ctx, r, func(m *merge) error { return handOver(m, r, send) })
+	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// scan gives the merged records of all shards to take, whatever becomes of them.
-func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, take func(*merge) error) error {
-	if d := first(checkRange(r.Prefix, r.Start, r.End), s.welcome()); d != nil {
+// scan starts a merge of all shards and passes it to consume.
+func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	if d := first(checkRange(r.Prefix, r.Start, r.End), s.checkServing()); d != nil {
 		return kvpb.Error(d)
 	}
 	select {
 	case s.scans <- struct{}{}:
 		defer func() { <-s.scans }()
 	default:
-		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are under way, this router's maximum: try again later", cap(s.scans))
+		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum: try again later", cap(s.scans))
 	}
 	asked, d := spanOf(r)
 	if d != nil {
@@ -61,29 +61,28 @@ func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, take func(*merge
 	if table == nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	// Pages under way are not waited for when the scan ends early.
+	// Cancel prefetches if the scan ends early.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	m := newMerge(ctx, table, r, asked, s.config.ScanWindowBytes, s.fetchPage)
 	if err := m.begin(); err != nil {
 		return err
 	}
-	return take(m)
+	return consume(m)
 }
 
 // fetchPage asks for one page. Each page has a deadline of its own: a scan may
 // take as long as its client likes.
-func (s *server) fetchPage(ctx context.Context, from pinned, r *kvpb.ScanPageRequest, land func(*kvpb.Response)) {
+func (s *server) fetchPage(ctx context.Context, from pinned, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 	s.control.launch(&flight{
-		control: s.control, ctx: ctx, bound: &from, deadline: s.stepDeadline(ctx), land: land,
+		control: s.control, ctx: ctx, bound: &from, deadline: s.stepDeadline(ctx), respond: respond,
 		request: &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: r}},
 	})
 }
 
-// handOver hands the merged records to send until the end or the first error.
-// What was merged before an error is sent, so that the client knows where to go
-// on.
-func handOver(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+// sendRecords sends records until the end or the first error. Records merged before an error
+// are sent too, so the client can resume.
+func sendRecords(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	for {
 		message, err := gather(m)
 		if n := len(message.Records); n > 0 {

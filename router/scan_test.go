@@ -23,7 +23,7 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-func (h *house) scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error) {
+func (h *fixture) scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error) {
 	t.Helper()
 	s, err := h.kv.Scan(within(t, 20*time.Second), r)
 	if err != nil {
@@ -93,7 +93,7 @@ func TestScanMissesNoKeyThatStays(t *testing.T) {
 }
 
 // fill writes keys that stay, and returns them in order.
-func (h *house) fill(t *testing.T) (model []*kvpb.Record) {
+func (h *fixture) fill(t *testing.T) (model []*kvpb.Record) {
 	for i := range 600 {
 		key := fmt.Sprintf("%c%03d", 'a'+i%3, i)
 		if i%50 == 0 {
@@ -108,7 +108,7 @@ func (h *house) fill(t *testing.T) (model []*kvpb.Record) {
 }
 
 // trouble has leaders change and stores be busy all the time.
-func (h *house) trouble() {
+func (h *fixture) trouble() {
 	var turn atomic.Uint64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		n := turn.Add(1)
@@ -128,7 +128,7 @@ var passing = []byte("~")
 func isPassing(r *kvpb.Record) bool { return bytes.HasSuffix(r.Key, passing) }
 
 // writePassing puts and removes keys among those that stay, and counts them.
-func (h *house) writePassing(t *testing.T) (written *atomic.Int64, stop func()) {
+func (h *fixture) writePassing(t *testing.T) (written *atomic.Int64, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	written = new(atomic.Int64)
 	var writer sync.WaitGroup
@@ -222,7 +222,7 @@ func TestScanOfATagAsksOneShard(t *testing.T) {
 }
 
 // A scan over a shard whose range changed must not pretend to be complete.
-func TestScanStopsWhenAShardIsCutAnew(t *testing.T) {
+func TestScanStopsWhenShardRangeChanges(t *testing.T) {
 	h := open(t, 2, router.Config{})
 	for i := range 100 {
 		h.put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
@@ -346,7 +346,7 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 
 // A client may dawdle over what it has read, but not keep others from scanning.
 // It goes on behind the last record.
-func TestAScanThatNobodyReadsLosesItsPlace(t *testing.T) {
+func TestUnreadScanLosesItsSlot(t *testing.T) {
 	h := open(t, 4, router.Config{MaxScans: 1, ScanPatience: 50 * time.Millisecond})
 	const records = 6
 	for i := range records {

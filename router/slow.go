@@ -12,13 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// stages are where the time of a request went.
+// stages breaks down the latency of a request.
 type stages struct {
 	total time.Duration
-	// router is what it spent here: queues, pauses, and attempts that failed.
+	// router covers queues, backoffs and failed attempts.
 	router time.Duration
-	// wire is the last attempt's way to the store and back; store what the store
-	// had of it. Of one that was not answered all is the wire's.
+	// wire and store split the last attempt. An unanswered attempt counts as wire.
 	wire, store time.Duration
 }
 
@@ -36,16 +35,16 @@ func (f *flight) stages(now time.Time) stages {
 	return s
 }
 
-// slowLog tells of requests that took longer than a threshold, and where their
-// time went. It tells of a few per second, and then of how many it did not.
+// slowLog logs requests above a latency threshold. It is rate limited and reports how many
+// lines it suppressed.
 type slowLog struct {
-	log       *slog.Logger
-	threshold time.Duration // 0: it tells of none
-	limit     *rate.Limiter
-	untold    atomic.Int64
+	log        *slog.Logger
+	threshold  time.Duration // 0 disables the log
+	limit      *rate.Limiter
+	suppressed atomic.Int64
 }
 
-// Lines of the slow log: so many per second, and at once.
+// Rate and burst of the slow log, in lines.
 const (
 	slowPerSecond = 5
 	slowAtOnce    = 20
@@ -55,13 +54,13 @@ func newSlowLog(log *slog.Logger, threshold time.Duration) *slowLog {
 	return &slowLog{log: log, threshold: threshold, limit: rate.NewLimiter(slowPerSecond, slowAtOnce)}
 }
 
-// landed looks at a flight that ends. It reports whether it was slow.
-func (l *slowLog) landed(f *flight, r *kvpb.Response, s stages) bool {
+// record logs a finished flight if it was slow, and reports whether it was.
+func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) bool {
 	if l.threshold == 0 || s.total < l.threshold {
 		return false
 	}
 	if !l.limit.Allow() {
-		l.untold.Add(1)
+		l.suppressed.Add(1)
 		return true
 	}
 	outcome, cause := "ok", ""
@@ -79,8 +78,8 @@ func (l *slowLog) landed(f *flight, r *kvpb.Response, s stages) bool {
 	if cause != "" {
 		attrs = append(attrs, slog.String("cause", cause))
 	}
-	if n := l.untold.Swap(0); n > 0 {
-		attrs = append(attrs, slog.Int64("untold", n))
+	if n := l.suppressed.Swap(0); n > 0 {
+		attrs = append(attrs, slog.Int64("suppressed", n))
 	}
 	l.log.LogAttrs(context.Background(), slog.LevelWarn, "slow request", attrs...)
 	return true

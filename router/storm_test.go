@@ -77,7 +77,7 @@ func TestAnswersAreTrueInAStorm(t *testing.T) {
 }
 
 // storm lets no store rest until ctx ends, and leaves all of them alive.
-func (h *house) storm(ctx context.Context) {
+func (h *fixture) storm(ctx context.Context) {
 	gust := time.NewTicker(20 * time.Millisecond)
 	defer gust.Stop()
 	for n := 0; ctx.Err() == nil; n++ {

@@ -13,13 +13,13 @@ import (
 // Stream takes many requests per message and answers them in any order, as many
 // per message as are ready.
 func (s *server) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
-	waiting := &queue{places: int64(s.config.MaxInflightPerStream)}
+	waiting := &queue{slots: int64(s.config.MaxInflightPerStream)}
 	serving := callstream.Serving{
 		Name: "this router", MaxInflight: s.config.MaxInflightPerStream, Stopping: s.stopping,
 		Start: func(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 			s.startAll(context.WithValue(ctx, queueKey{}, waiting), requests, answers)
 		},
-		Budget: s.held.budget, Cost: weightOf,
+		Budget: s.responses.budget, Cost: responseCost,
 	}
 	return serving.Serve(stream)
 }
@@ -32,19 +32,19 @@ func (s *server) startAll(ctx context.Context, requests []*kvpb.Request, answers
 
 func (s *server) start(ctx context.Context, request *kvpb.Request, answers *callstream.Answers) {
 	id, size := request.Id, request.SizeVT()
-	land := func(answer *kvpb.Response) {
+	respond := func(answer *kvpb.Response) {
 		answer.Id = id
-		answers.Land(size, s.held.admit(answer))
+		answers.Land(size, s.responses.admit(answer))
 	}
-	if d := first(check(request), checkID(id), s.welcome()); d != nil {
-		land(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})
+	if d := first(check(request), checkID(id), s.checkServing()); d != nil {
+		respond(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})
 		return
 	}
 	timeout := s.config.DefaultTimeout
 	if request.TimeoutMs > 0 {
 		timeout = time.Duration(request.TimeoutMs) * time.Millisecond
 	}
-	s.control.start(ctx, request, time.Now().Add(timeout), land)
+	s.control.start(ctx, request, time.Now().Add(timeout), respond)
 }
 
 func checkID(id uint64) *kvpb.ErrorDetail {

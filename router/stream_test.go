@@ -21,7 +21,7 @@ import (
 
 type kvStream = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
 
-func (h *house) stream(t testing.TB) kvStream {
+func (h *fixture) stream(t testing.TB) kvStream {
 	t.Helper()
 	s, err := h.kv.Stream(within(t, 30*time.Second))
 	if err != nil {
@@ -173,7 +173,7 @@ func TestStreamHoldsBackAGreedyClient(t *testing.T) {
 		return before > 50 && sent.Load() == before && seen.Load() >= 50
 	})
 	if n := seen.Load(); n != 50 {
-		t.Errorf("%d requests are under way, at most 50 are allowed", n)
+		t.Errorf("%d requests are in flight, at most 50 are allowed", n)
 	}
 	cancel()
 	client.Wait()
@@ -210,7 +210,7 @@ func TestStreamHoldsBackLargeRequests(t *testing.T) {
 		return before > 20 && sent.Load() == before
 	})
 	if n := seen.Load(); n > 32 {
-		t.Errorf("%d requests of 2 MiB are under way, 64 MiB are allowed", n)
+		t.Errorf("%d requests of 2 MiB are in flight, 64 MiB are allowed", n)
 	}
 	cancel()
 	client.Wait()
@@ -253,8 +253,8 @@ func TestStreamHoldsBackAClientThatDoesNotRead(t *testing.T) {
 	}
 }
 
-// A stopping router answers what is under way, says farewell, refuses what
-// comes after, and ends in time.
+// A stopping router answers requests in flight, announces the shutdown, refuses new requests
+// and exits in time.
 func TestGracefulStop(t *testing.T) {
 	const patience = 20 * time.Second // of the router, with what does not end
 	h := open(t, 4, router.Config{StopTimeout: patience})
@@ -273,7 +273,7 @@ func TestGracefulStop(t *testing.T) {
 	go func() { stopped <- h.stop() }()
 
 	if got := collect(t, s, 1)[0]; got.GetError().GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
-		t.Fatalf("no farewell: %v", got)
+		t.Fatalf("no shutdown notice: %v", got)
 	}
 	if err := s.Send(gets(2, 1)); err != nil {
 		t.Fatal(err)
@@ -283,7 +283,7 @@ func TestGracefulStop(t *testing.T) {
 	}
 	close(release)
 	if got := collect(t, s, 1)[1]; got.GetGet() == nil {
-		t.Fatalf("what was under way: %v", got)
+		t.Fatalf("what was in flight: %v", got)
 	}
 	if err := <-stopped; err != nil || time.Since(began) >= patience {
 		t.Fatalf("stopped with %v after %v", err, time.Since(began))

@@ -11,15 +11,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Page tokens say where a call ended, and nothing of shards' leaders or
-// generations, so that they outlive both:
+// A page token holds a position but no leader or generation, so it survives changes of both:
 //
 //	format u8, checksum u32 of what was asked for, position
 //
-// The position of a scan is the last key that it showed; that of a range
-// deletion a hash within a shard (resumeHash), and the key at which it resumes.
-// Clients take tokens as they come; the checksum finds those that belong to
-// another call. A scan's token means the same in every cluster.
+// For a scan the position is the last key returned. For a range deletion it is a hash in the
+// shard (resumeHash) and the key to resume at. Tokens are opaque to clients; the checksum
+// detects those of another call. A scan's token is valid in any cluster.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -30,13 +28,13 @@ func token(checksum uint32, position []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, checksum), position...)
 }
 
-// position opens a token.
+// position validates a token and returns its position.
 func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	switch {
 	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
-		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has %d bytes, which no token has: pass it on as it came", len(token))
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has an invalid length of %d bytes: pass it unchanged", len(token))
 	case token[0] != tokenFormat:
-		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: begin anew", token[0], tokenFormat)
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
 	case binary.BigEndian.Uint32(token[1:]) != checksum:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token belongs to another range or direction, or is damaged")
 	}
@@ -72,7 +70,7 @@ func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 }
 
 func damagedToken() *kvpb.ErrorDetail {
-	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: begin anew")
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: restart without a token")
 }
 
 // resumeHash names a shard in the token of a range deletion. Such a token claims

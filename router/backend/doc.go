@@ -2,7 +2,6 @@
 // few) per store, opened when first needed, closed when the store leaves or
 // moves.
 //
-// Pool owns the streams. Finding one costs an atomic load and a map lookup; the
-// lock is taken only to add or drop a store. The package knows neither routes
-// nor retries: it takes an address and a call, and says what became of it.
+// Pool owns the streams. A lookup costs an atomic load and a map access; only adding or
+// removing a store takes the lock. The package does no routing and no retries.
 package backend

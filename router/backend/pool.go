@@ -18,7 +18,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Config tunes a Pool. The zero value is fit for use.
+// Config tunes a Pool. The zero value selects the defaults.
 type Config struct {
 	// Streams per store, 1 to 4. Default 1: one stream makes the largest
 	// messages; more help when one core cannot fill the network.
@@ -33,9 +33,9 @@ type Config struct {
 	// Cluster returns the router's cluster when a store is first called. Stores of
 	// other clusters refuse the connection. Nil means no check.
 	Cluster func() ident.ClusterID
-	// Sent is told the number of calls in each message. It may be nil.
+	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
-	// Log receives the cause of each outage once. Nil means silence.
+	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
 }
 
@@ -60,7 +60,7 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	if c.Streams < 1 || c.Streams > 4 {
-		return fmt.Errorf("%d streams per store: 1 to 4 make sense, more cost more than they bring", c.Streams)
+		return fmt.Errorf("%d streams per store: give 1 to 4", c.Streams)
 	}
 	if c.MaxInflight < 1 {
 		return fmt.Errorf("at most %d calls in flight per stream: give a positive number", c.MaxInflight)
@@ -76,14 +76,14 @@ type Pool struct {
 
 	mu     sync.Mutex // orders the writers of stores
 	closed bool
-	// addrs are those that Keep was last told. They overrule the address of a
-	// call, which may come from a table that was replaced meanwhile.
+	// addrs is the last argument of Keep. It overrides a call's address, which may come from an
+	// outdated table.
 	addrs map[ident.StoreID]string
-	// leaving are stores that moved and whose connections are being closed.
+	// leaving tracks the closing of connections to stores that moved.
 	leaving sync.WaitGroup
 }
 
-// NewPool connects to nobody until Send asks for it.
+// NewPool returns a pool that connects on demand.
 func NewPool(c Config) (*Pool, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -94,8 +94,8 @@ func NewPool(c Config) (*Pool, error) {
 	return p, nil
 }
 
-// Send queues a call for a store and never waits. If it returns an error the
-// call was not taken and surely had no effect; else its owner will be told.
+// Send queues a call without blocking. After an error the call had no effect; otherwise its
+// owner is notified of the result.
 func (p *Pool) Send(id ident.StoreID, addr string, c *callstream.Call) error {
 	s := (*p.stores.Load())[id]
 	if s == nil || s.addr != addr {
@@ -108,7 +108,7 @@ func (p *Pool) Send(id ident.StoreID, addr string, c *callstream.Call) error {
 	return s.streams[c.Request.Target.GetShard()%uint64(len(s.streams))].Send(c)
 }
 
-// Err says why a store takes no calls; nil if it does, or was never asked.
+// Err returns why a store is unavailable; nil if it is available or was never called.
 func (p *Pool) Err(id ident.StoreID) error {
 	s := (*p.stores.Load())[id]
 	if s == nil {
@@ -122,8 +122,7 @@ func (p *Pool) Err(id ident.StoreID) error {
 	return nil
 }
 
-// Keep closes the connections to stores that are not among the addresses, or
-// not at theirs any more. Calls in flight there are settled.
+// Keep closes the connections that do not match addrs. Their calls in flight fail.
 func (p *Pool) Keep(addrs map[ident.StoreID]string) {
 	p.mu.Lock()
 	p.addrs = addrs
@@ -175,7 +174,7 @@ func (p *Pool) connect(id ident.StoreID, addr string) (*store, error) {
 	next[id] = s
 	p.stores.Store(&next)
 	if old != nil {
-		p.leaving.Go(old.close) // not here: it tells owners, who may call Send
+		p.leaving.Go(old.close) // asynchronous: it notifies owners, which may call Send
 	}
 	return s, nil
 }

@@ -78,7 +78,7 @@ func TestCallsShareMessages(t *testing.T) {
 }
 
 // A store that moved is reached at its new address; one that left is let go,
-// and calls under way there are settled.
+// and calls in flight there are settled.
 func TestStoresMoveAndLeave(t *testing.T) {
 	c := routertest.New(t, 2, 1)
 	p := newPool(t, backend.Config{})

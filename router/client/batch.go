@@ -11,15 +11,14 @@ import (
 // Op is one write of a batch. It has copies of its key and value.
 type Op struct{ write *kvpb.Write }
 
-// copies of a key and a value, in one piece of memory. A call that was given up
-// may still be in a message that is being written, and its caller's memory must
-// not be: it holds something else by then.
+// copies copies a key and a value with one allocation. A canceled call may still be in an
+// outgoing message while the caller reuses its buffers.
 func copies(key, value []byte) (k, v []byte) {
 	b := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
 	return b[:len(key):len(key)], b[len(key):]
 }
 
-// PutOp is a Put.
+// PutOp is [Client.Put] for a batch.
 func PutOp(key, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
@@ -28,7 +27,7 @@ func PutOp(key, value []byte, options ...WriteOption) Op {
 	}}}}
 }
 
-// DeleteOp is a Delete.
+// DeleteOp is [Client.Delete] for a batch.
 func DeleteOp(key []byte, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
@@ -37,7 +36,7 @@ func DeleteOp(key []byte, options ...WriteOption) Op {
 	}}}}
 }
 
-// ExpireOp is an Expire.
+// ExpireOp is [Client.Expire] for a batch.
 func ExpireOp(key []byte, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
@@ -49,14 +48,14 @@ func ExpireOp(key []byte, options ...WriteOption) Op {
 	}}}}
 }
 
-// AppendOp is an Append.
+// AppendOp is [Client.Append] for a batch.
 func AppendOp(key, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
 	return Op{&kvpb.Write{Is: &kvpb.Write_Append{Append: &kvpb.AppendRequest{Key: key, Value: value, Condition: o.condition}}}}
 }
 
-// SetRangeOp is a SetRange.
+// SetRangeOp is [Client.SetRange] for a batch.
 func SetRangeOp(key []byte, offset uint64, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
@@ -65,14 +64,14 @@ func SetRangeOp(key []byte, offset uint64, value []byte, options ...WriteOption)
 	}}}}
 }
 
-// IncrementOp is an Increment.
+// IncrementOp is [Client.Increment] for a batch.
 func IncrementOp(key []byte, delta int64, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
 	return Op{&kvpb.Write{Is: &kvpb.Write_Increment{Increment: &kvpb.IncrementRequest{Key: key, Delta: delta, Condition: o.condition}}}}
 }
 
-// IncrementFloatOp is an IncrementFloat.
+// IncrementFloatOp is [Client.IncrementFloat] for a batch.
 func IncrementFloatOp(key []byte, delta string, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
@@ -81,29 +80,27 @@ func IncrementFloatOp(key []byte, delta string, options ...WriteOption) Op {
 	}}}}
 }
 
-// Outcome is one write's part of a batch.
+// Outcome is the result of one write in a batch.
 type Outcome struct {
 	Write
 	Err error
 }
 
-// BatchWrite does many writes, in one command for each shard, and gives one
-// outcome for each, in their order. Writes of one shard are applied in this
-// order; together they are not atomic.
+// BatchWrite applies ops, with one command per shard, and returns one outcome per op. Writes
+// to the same shard are applied in order. The batch is not atomic.
 func (c *Client) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
 	outcomes, _, err := c.batch(ctx, ops, false)
 	return outcomes, err
 }
 
-// Atomically does all of the writes or none: none if a condition does not hold
-// or a number cannot be computed, and then applied is false and the outcomes say
-// why. All keys must lie in one shard: give them one {tag}.
+// Atomically applies all ops or none. If a condition or an increment fails, applied is false
+// and the outcomes say why. All keys must be in one shard: give them the same {tag}.
 func (c *Client) Atomically(ctx context.Context, ops ...Op) (outcomes []Outcome, applied bool, err error) {
 	return c.batch(ctx, ops, true)
 }
 
-// batch sends again what a shard refused for the moment, until the deadline: the
-// shards answer one by one, and some may have done their part.
+// batch retries temporarily refused writes until the deadline. It does not resend the others,
+// which their shards may have applied.
 func (c *Client) batch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, bool, error) {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -114,7 +111,7 @@ func (c *Client) batch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, b
 	deadline, _ := ctx.Deadline()
 	for attempt := 0; err == nil && !atomic; attempt++ {
 		left, places := c.refusedForNow(ops, outcomes)
-		if len(left) == 0 || !rest(ctx, attempt, deadline) {
+		if len(left) == 0 || !backOff(ctx, attempt, deadline) {
 			break
 		}
 		later, _, failed := c.sendBatch(ctx, left, false)
@@ -129,16 +126,15 @@ func (c *Client) batch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, b
 	return outcomes, applied, err
 }
 
-// refusedForNow are the writes that surely had no effect and may have it later, and
-// their places in the batch.
+// refusedForNow returns the temporarily refused writes and their indexes in the batch.
 func (c *Client) refusedForNow(ops []Op, outcomes []Outcome) (left []Op, places []int) {
 	for i := range outcomes {
 		var e *Error
 		if !errors.As(outcomes[i].Err, &e) {
 			continue
 		}
-		c.heed(e)
-		if e.Kind != kvpb.Kind_KIND_REFUSED || !again(e, true, c.session != nil) {
+		c.syncClock(e)
+		if e.Kind != kvpb.Kind_KIND_REFUSED || !retryable(e, true, c.session != nil) {
 			continue
 		}
 		left, places = append(left, ops[i]), append(places, i)
@@ -167,9 +163,9 @@ func (c *Client) sendBatch(ctx context.Context, ops []Op, atomic bool) ([]Outcom
 	return outcomes, answer.GetBatchWrite().GetApplied(), nil
 }
 
-// stays puts the doubt that an earlier attempt left in place of what the shards of a
-// batch refused when it came again.
-func (e *Error) stays(answer *kvpb.Response) {
+// overrideRefusals replaces the refusals in a retried batch with e, the unknown outcome of an
+// earlier attempt.
+func (e *Error) overrideRefusals(answer *kvpb.Response) {
 	for _, a := range answer.GetBatchWrite().GetAnswers() {
 		if d := a.GetError(); d.GetKind() == kvpb.Kind_KIND_REFUSED && !isOutcome(d.Reason) {
 			d.Kind, d.Reason, d.Message = e.Kind, e.Reason, e.Message

@@ -39,7 +39,7 @@ func puts(keys ...string) (ops []client.Op) {
 
 // A shard may have done its part when the router died. That it refuses the batch
 // when it comes again does not undo that; what the log refused does.
-func TestAnOpenAttemptOfABatchStaysOpen(t *testing.T) {
+func TestUnknownOutcomeOfBatchStaysUnknown(t *testing.T) {
 	for reason, want := range map[kvpb.Reason]error{
 		kvpb.Reason_REASON_NO_QUORUM:      client.ErrUnknown,
 		kvpb.Reason_REASON_BUSY:           client.ErrUnknown,

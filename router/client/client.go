@@ -18,21 +18,19 @@ import (
 	"github.com/miruvor/miruvor/internal/session"
 )
 
-// Options tune a Client. The zero value is fit for use.
+// Options configures a Client. The zero value selects the defaults.
 type Options struct {
-	// Timeout bounds a call whose context has no deadline. Default 10 s: long
-	// enough to live through an election.
+	// Timeout bounds a call whose context has no deadline. The default of 10 s outlasts a leader
+	// election.
 	Timeout time.Duration
-	// MaxInflight bounds the unanswered calls per router. Default 8,192; further
-	// ones wait until there is room.
+	// MaxInflight bounds the calls in flight per router; further calls wait. Default 8,192.
 	MaxInflight int
-	// NoSession sends writes without a session: one whose fate is open is then
-	// returned, and never sent again. With a session it takes effect once however
-	// often it is sent, at the cost of a few dozen bytes.
+	// NoSession disables write deduplication, which costs a few dozen bytes per write. A write
+	// with an unknown outcome then returns ErrUnknown, and the client does not retry it.
 	NoSession bool
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
-	// Log receives the cause of each outage once. Nil means silence.
+	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
 }
 
@@ -64,15 +62,15 @@ func (o Options) validate() error {
 type Client struct {
 	options Options
 	routers []*endpoint
-	session *session.Session // nil if the options say so
-	turn    atomic.Uint64    // spreads calls over the routers
+	session *session.Session // nil with NoSession
+	next    atomic.Uint64    // spreads calls over the routers
 }
 
 // maxRouters bounds the connections of one client.
 const maxRouters = 32
 
-// Open connects to the routers named, with commas between, and returns once one
-// of them answers. Without a deadline in ctx it gives up after Options.Timeout.
+// Open connects to a comma-separated list of routers and returns once one responds. If ctx has
+// no deadline, it fails after Options.Timeout.
 func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -132,7 +130,7 @@ func (c *Client) reach(ctx context.Context) error {
 		if err == nil {
 			cancel()
 			for range len(c.routers) - len(errs) - 1 {
-				errs = append(errs, <-answers) // they end with ctx; nobody asks how
+				errs = append(errs, <-answers) // wait for the canceled pings
 			}
 			return nil
 		}
@@ -141,7 +139,7 @@ func (c *Client) reach(ctx context.Context) error {
 	return fmt.Errorf("client: no router answers: %w", errors.Join(errs...))
 }
 
-// Close ends the connections. Calls under way fail.
+// Close closes all connections. Calls in flight fail.
 func (c *Client) Close() error {
 	for _, e := range c.routers {
 		e.close()
@@ -149,11 +147,10 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// pick chooses a router for the next attempt: the next in turn that can be
-// reached, or just the next if none can. One that has failed, if it is not nil, is
-// the last choice of those that can.
+// pick chooses a reachable router round robin, or any router if none is reachable. Among the
+// reachable ones, failed is the last choice; it may be nil.
 func (c *Client) pick(failed *endpoint) *endpoint {
-	turn := int(c.turn.Add(1) % uint64(len(c.routers)))
+	turn := int(c.next.Add(1) % uint64(len(c.routers)))
 	choice := c.routers[turn]
 	for i := range c.routers {
 		e := c.routers[(turn+i)%len(c.routers)]

@@ -27,10 +27,10 @@ func start(t *testing.T, d *data) *fake {
 	return f
 }
 
-// stop has a router stand still until the end of the test.
+// stop makes a router unresponsive until the end of the test.
 func (f *fake) stop(t *testing.T) {
-	f.door.stopped.Store(true)
-	t.Cleanup(func() { close(f.door.goOn) })
+	f.pausable.stopped.Store(true)
+	t.Cleanup(func() { close(f.pausable.goOn) })
 }
 
 func open(t *testing.T, o client.Options, routers ...*fake) *client.Client {
@@ -84,7 +84,7 @@ func TestAWriteThatWasGivenUpKeepsItsValue(t *testing.T) {
 		copy(value, next)
 	}
 	if n := changed.Load(); n > 0 {
-		t.Errorf("%d values were written that nobody gave", n)
+		t.Errorf("%d values were written that no caller passed", n)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestUnknownWritesOfASessionAreRepeated(t *testing.T) {
 }
 
 // Once an attempt is open, a refusal of a later one does not close it.
-func TestAnOpenAttemptStaysOpen(t *testing.T) {
+func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -374,7 +374,7 @@ func TestACallThatIsTooLargeIsRefused(t *testing.T) {
 	}
 	close(answer)
 	if err := <-other; err != nil {
-		t.Errorf("a call that was under way: %v", err)
+		t.Errorf("a call that was in flight: %v", err)
 	}
 }
 

@@ -10,16 +10,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// DeleteRange removes the keys of a range in bounded steps, calling progress
-// after each with the number removed so far; progress may be nil. If a router
-// fails, it goes on behind the last step on another. It is not atomic: keys that
-// are written meanwhile may stay or go. Only the bounds of the range count. An
-// error is ErrRefused only if nothing was removed.
+// DeleteRange deletes the keys in r in steps, using only the bounds of r. After each step it
+// calls progress, if not nil, with the running total. If a router fails, it resumes on
+// another. It is not atomic: keys written concurrently may or may not be deleted. It returns
+// ErrRefused only if nothing was deleted.
 func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted uint64)) (deleted uint64, err error) {
 	if err := ctx.Err(); err != nil {
 		return 0, explain(ctx, err) // nothing was sent
 	}
-	d := &deletion{pace: c.pace(), progress: progress, request: &kvpb.DeleteRangeRequest{Start: r.Start, End: r.End, Prefix: r.Prefix}}
+	d := &deletion{watchdog: c.watchdog(), progress: progress, request: &kvpb.DeleteRangeRequest{Start: r.Start, End: r.End, Prefix: r.Prefix}}
 	calls := session.New(rand.Uint64())
 	for attempt := 0; ; attempt++ {
 		before := d.since
@@ -34,33 +33,32 @@ func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted
 			attempt = 0
 		}
 		failed := explain(ctx, err)
-		d.doubt = d.doubt || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
-		// A call that is too old for a shard ends, and the next one is not: to remove
-		// again what is gone does no harm.
+		d.ambiguous = d.ambiguous || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
+		// If a shard rejects the call as too old, start a new one. Deleting a key twice is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW
 		if failed.nowMs != 0 {
 			calls.Heed(failed.nowMs)
 		}
-		if !old && !resumable(failed) || !rest(ctx, attempt, d.patience(ctx)) {
-			return d.deleted, d.verdict(failed)
+		if !old && !resumable(failed) || !backOff(ctx, attempt, d.deadline(ctx)) {
+			return d.deleted, d.finalError(failed)
 		}
 	}
 }
 
-// deletion is what is left of a DeleteRange.
+// deletion is the state of a DeleteRange.
 type deletion struct {
-	*pace
+	*watchdog
 
-	request  *kvpb.DeleteRangeRequest
-	progress func(uint64)
-	deleted  uint64
-	doubt    bool // a step may have been made that nobody told of
+	request   *kvpb.DeleteRangeRequest
+	progress  func(uint64)
+	deleted   uint64
+	ambiguous bool // an unreported step may have been applied
 }
 
-// verdict is the failure to return. That the last attempt was refused says nothing
-// of the steps before it.
-func (d *deletion) verdict(failed *Error) *Error {
-	if failed.Kind == kvpb.Kind_KIND_REFUSED && (d.doubt || d.deleted > 0) {
+// finalError returns the error for the caller. A refusal of the last attempt must not hide
+// earlier steps.
+func (d *deletion) finalError(failed *Error) *Error {
+	if failed.Kind == kvpb.Kind_KIND_REFUSED && (d.ambiguous || d.deleted > 0) {
 		failed.Kind = kvpb.Kind_KIND_UNKNOWN
 		if failed.Reason == kvpb.Reason_REASON_DEADLINE {
 			failed.Reason = kvpb.Reason_REASON_DEADLINE_PASSED
@@ -69,7 +67,7 @@ func (d *deletion) verdict(failed *Error) *Error {
 	return failed
 }
 
-// run reads of steps from one router until the end or a failure.
+// run reads progress from one router until the end or an error.
 func (d *deletion) run(ctx context.Context) error {
 	ctx, router, end := d.begin(ctx)
 	defer end()
@@ -86,7 +84,7 @@ func (d *deletion) run(ctx context.Context) error {
 		if err != nil {
 			return broken(ctx, err)
 		}
-		d.moved()
+		d.progressed()
 		d.deleted, d.request.PageToken = before+step.Deleted, step.NextPageToken
 		if d.progress != nil {
 			d.progress(d.deleted)

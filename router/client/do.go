@@ -16,10 +16,9 @@ const (
 	maxPause   = 100 * time.Millisecond
 )
 
-// do carries one request out: attempts at one router after another until there
-// is an answer, an outcome that must not be tried again, or the deadline. A write
-// is sent again under its session, so that it takes effect once; if the fate of
-// an attempt is open, that of the call is, unless a later one returns it.
+// do tries one router after another until it gets a response, a permanent error or the
+// deadline. A write is retried in its session, so it takes effect once. Once an attempt's
+// outcome is unknown, so is the call's, unless a later attempt returns it.
 func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -30,30 +29,30 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 		sending = c.session.Begin()
 		defer sending.End()
 	}
-	var doubt *Error
+	var ambiguousErr *Error
 	for attempt := 0; ; attempt++ {
 		if sending != nil {
 			r.Session = sending.Stamp()
 		}
-		answer, failed := c.pick(nil).ask(ctx, r, write, deadline)
+		answer, failed := c.pick(nil).attempt(ctx, r, write, deadline)
 		if failed == nil {
-			if doubt != nil {
-				doubt.stays(answer)
+			if ambiguousErr != nil {
+				ambiguousErr.overrideRefusals(answer)
 			}
 			return answer, nil
 		}
-		c.heed(failed)
+		c.syncClock(failed)
 		switch {
 		case failed.Kind == kvpb.Kind_KIND_UNKNOWN:
-			doubt = failed
+			ambiguousErr = failed
 		case isOutcome(failed.Reason):
-			doubt = nil // it came from the log
-		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && doubt == nil:
+			ambiguousErr = nil // it came from the log
+		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && ambiguousErr == nil:
 			sending.Restamp(failed.nowMs)
 		}
-		if !again(failed, write, sending != nil) || !rest(ctx, attempt, deadline) {
-			if doubt != nil {
-				failed = doubt
+		if !retryable(failed, write, sending != nil) || !backOff(ctx, attempt, deadline) {
+			if ambiguousErr != nil {
+				failed = ambiguousErr
 			}
 			failed.cause = errors.Join(failed.cause, ctx.Err())
 			return nil, failed
@@ -61,15 +60,14 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 	}
 }
 
-// heed takes a store's word for the time: a write that is sent first by a clock that
-// lags may look as if it had been forgotten, and those behind it need not.
-func (c *Client) heed(e *Error) {
+// syncClock adopts a store's time. With a lagging clock, later writes would also look expired.
+func (c *Client) syncClock(e *Error) {
 	if e.nowMs != 0 && c.session != nil {
 		c.session.Heed(e.nowMs)
 	}
 }
 
-// isOutcome reports whether a refusal is what a command came to in the log.
+// isOutcome reports whether a refusal is the result of applying the command.
 func isOutcome(r kvpb.Reason) bool {
 	switch r {
 	case kvpb.Reason_REASON_NOT_AN_INTEGER, kvpb.Reason_REASON_NOT_A_NUMBER, kvpb.Reason_REASON_OVERFLOW,
@@ -79,9 +77,8 @@ func isOutcome(r kvpb.Reason) bool {
 	return false
 }
 
-// again reports whether an attempt may be repeated: it surely had no effect, or
-// has a session, and another router or a later moment may do better.
-func again(e *Error, write, inSession bool) bool {
+// retryable reports whether a retry is safe (no effect, or a session) and may succeed.
+func retryable(e *Error, write, inSession bool) bool {
 	if e.cause != nil && (errors.Is(e.cause, context.Canceled) || errors.Is(e.cause, context.DeadlineExceeded) ||
 		errors.Is(e.cause, callstream.ErrDeadline) || errors.Is(e.cause, callstream.ErrClosed)) {
 		return false
@@ -97,8 +94,8 @@ func again(e *Error, write, inSession bool) bool {
 	return false
 }
 
-// rest pauses, and is false if the call is out of time.
-func rest(ctx context.Context, attempt int, deadline time.Time) bool {
+// backOff sleeps before a retry. It returns false if the call is out of time.
+func backOff(ctx context.Context, attempt int, deadline time.Time) bool {
 	pause := min(maxPause, firstPause<<min(attempt, 10))
 	pause = pause/2 + rand.N(pause)
 	if time.Until(deadline) <= pause {
@@ -114,14 +111,14 @@ func rest(ctx context.Context, attempt int, deadline time.Time) bool {
 	}
 }
 
-// waiter owns the call of a goroutine that waits for it.
+// waiter wakes the goroutine that waits for a call.
 type waiter chan struct{}
 
 // Settled is called by the stream.
 func (w waiter) Settled(*callstream.Call) { w <- struct{}{} }
 
-// ask makes one attempt.
-func (e *endpoint) ask(ctx context.Context, r *kvpb.Request, write bool, deadline time.Time) (*kvpb.Response, *Error) {
+// attempt makes one attempt.
+func (e *endpoint) attempt(ctx context.Context, r *kvpb.Request, write bool, deadline time.Time) (*kvpb.Response, *Error) {
 	settled := make(waiter, 1)
 	call := &callstream.Call{Deadline: deadline, Owner: settled}
 	call.Request.Call, call.Request.Session = r.Call, r.Session
@@ -135,7 +132,7 @@ func (e *endpoint) ask(ctx context.Context, r *kvpb.Request, write bool, deadlin
 	case <-settled:
 	case <-ctx.Done():
 		if !e.stream.Abandon(call, ctx.Err()) {
-			<-settled // it is being settled at this moment
+			<-settled // the call is completing right now
 		}
 	}
 	return e.outcome(call, write)
@@ -158,13 +155,13 @@ func (e *endpoint) outcome(call *callstream.Call, write bool) (*kvpb.Response, *
 func (e *endpoint) unsent(cause error) *Error {
 	switch {
 	case errors.Is(cause, callstream.ErrBusy):
-		return failure(cause, kvpb.Reason_REASON_BUSY, "too many calls are under way to router %s", e.addr)
+		return failure(cause, kvpb.Reason_REASON_BUSY, "too many calls are in flight to router %s", e.addr)
 	case errors.Is(cause, callstream.ErrTooLarge):
-		return failure(cause, kvpb.Reason_REASON_TOO_LARGE, "the call has more than %d MiB, which no message takes", callstream.MaxMessageBytes>>20)
+		return failure(cause, kvpb.Reason_REASON_TOO_LARGE, "the call has more than %d MiB, the message size limit", callstream.MaxMessageBytes>>20)
 	case errors.Is(cause, callstream.ErrDeadline), errors.Is(cause, context.DeadlineExceeded), errors.Is(cause, context.Canceled):
-		return failure(ended(cause), kvpb.Reason_REASON_DEADLINE, "the call was not sent in time: %v", cause)
+		return failure(contextError(cause), kvpb.Reason_REASON_DEADLINE, "the call was not sent in time: %v", cause)
 	}
-	return failure(cause, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s takes no calls: %v", e.addr, cause)
+	return failure(cause, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s is unavailable: %v", e.addr, cause)
 }
 
 // lost explains an attempt that may have had its effect.
@@ -172,16 +169,15 @@ func (e *endpoint) lost(cause error, write bool) *Error {
 	late := errors.Is(cause, callstream.ErrDeadline) || errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, context.Canceled)
 	switch {
 	case late && write:
-		return failure(ended(cause), kvpb.Reason_REASON_DEADLINE_PASSED, "router %s had not answered in time: %v", e.addr, cause)
+		return failure(contextError(cause), kvpb.Reason_REASON_DEADLINE_PASSED, "router %s had not answered in time: %v", e.addr, cause)
 	case late:
-		return failure(ended(cause), kvpb.Reason_REASON_DEADLINE, "router %s had not answered in time: %v", e.addr, cause)
+		return failure(contextError(cause), kvpb.Reason_REASON_DEADLINE, "router %s had not answered in time: %v", e.addr, cause)
 	}
 	return failure(cause, kvpb.Reason_REASON_CONNECTION_LOST, "the connection to router %s broke: %v", e.addr, cause)
 }
 
-// ended lets errors.Is find context.DeadlineExceeded whichever clock noticed
-// first.
-func ended(cause error) error {
+// contextError makes errors.Is match context.DeadlineExceeded, whichever timer fired first.
+func contextError(cause error) error {
 	if errors.Is(cause, callstream.ErrDeadline) {
 		return errors.Join(cause, context.DeadlineExceeded)
 	}

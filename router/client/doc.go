@@ -5,28 +5,26 @@
 //	defer kv.Close()
 //	put, err := kv.Put(ctx, []byte("hello"), []byte("world"))
 //
-// Calls that many goroutines make at the same time share messages, and a lone
-// call leaves at once, so call it from as many goroutines as the work has.
-// Several routers may be named, with commas between: calls are spread over
-// those that can be reached.
+// A Client is safe for concurrent use. Concurrent calls are batched automatically, and a
+// single call is sent without delay. Given a comma-separated list of routers, the client
+// balances calls over the reachable ones.
 //
-// Writes are sent in a session: one whose fate is open, because a connection
-// broke or a leader was lost, is sent again until the context ends. It takes
-// effect once, and is answered as the first time.
+// Writes are sent in a session. If a broken connection or a leader change leaves the outcome
+// of a write unknown, the client retries it until the deadline. The write takes effect once,
+// and a retry returns the original result.
 //
-// An error is an answer of one of three kinds. Refused calls surely had no
-// effect. Unknown ones may have had theirs: the time ran out before the fate was
-// known. It is for the caller, who knows what the write means, to read or to
-// repeat. A fault is a store that is damaged and stops.
+// Errors are of three kinds. [ErrRefused] means that the call had no effect. [ErrUnknown]
+// means that a write may have taken effect, usually because time ran out: read the key, or
+// repeat the write if that is safe. [ErrFault] means that a store is damaged.
 //
 //	switch {
 //	case errors.Is(err, client.ErrUnknown): // read the key, or put again if that does no harm
 //	case errors.Is(err, client.ErrRefused): // nothing happened
 //	}
 //
-// Reads, and writes that were surely not done, are tried again on another
-// router until the context ends.
+// Reads and temporarily refused writes are also retried until the deadline, on another router
+// if there is one.
 //
-// The package needs no cgo. Its goroutines are those of its streams, three per
-// router, and end with Close, and one for each scan or range deletion.
+// The package needs no cgo. It runs three goroutines per router until Close, and one per scan
+// or range deletion.
 package client

@@ -41,8 +41,7 @@ func newEndpoint(addr string, o Options) (*endpoint, error) {
 	return &endpoint{addr: addr, conn: conn, stream: stream}, nil
 }
 
-// ping returns once the router answers anything at all: whether it is ready is
-// for the calls to find out.
+// ping waits for any response from the router. It does not check readiness.
 func (e *endpoint) ping(ctx context.Context) error {
 	if err := check(ctx, e.conn, grpc.WaitForReady(true)); err != nil {
 		return fmt.Errorf("%s: %s", e.addr, dial.Explain(status.Convert(err).Message()))
@@ -50,7 +49,7 @@ func (e *endpoint) ping(ctx context.Context) error {
 	return nil
 }
 
-// check returns nil when the other side of the connection says anything.
+// check returns nil if the peer responds at all.
 func check(ctx context.Context, conn *grpc.ClientConn, options ...grpc.CallOption) error {
 	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}, options...)
 	return err

@@ -8,24 +8,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// The kinds of failure. Every error of a call Is one of them.
+// The kinds of error. Every error of a call matches one of them with errors.Is.
 var (
-	// ErrRefused: the call surely had no effect.
+	// ErrRefused means that the call had no effect.
 	ErrRefused = errors.New("refused")
-	// ErrUnknown: the write may or may not have had its effect.
+	// ErrUnknown means that the write may or may not have taken effect.
 	ErrUnknown = errors.New("unknown outcome")
-	// ErrFault: a store is damaged and stops. A write may have had its effect.
+	// ErrFault means that a store is damaged. A write may have taken effect.
 	ErrFault = errors.New("fault")
 )
 
-// Error is why a call failed. docs/errors.md lists the reasons.
+// Error describes a failed call. docs/errors.md lists the reasons.
 type Error struct {
 	Kind    kvpb.Kind
 	Reason  kvpb.Reason
-	Message string // for people: what happened, where, and what to do
-	// Shard, Store and Term say where; zero means not known.
+	Message string // human-readable cause and remedy
+	// Shard, Store and Term locate the failure; zero means unknown.
 	Shard, Store, Term uint64
-	// RetryAfter is when to try again if something was busy.
+	// RetryAfter is the suggested delay after BUSY.
 	RetryAfter time.Duration
 
 	nowMs uint64 // the store's time, with CLOCK_SKEW and SESSION_EXPIRED
@@ -48,7 +48,7 @@ func (e *Error) Is(target error) bool {
 	return target == ErrUnknown
 }
 
-// Unwrap is the error of the context, if that ended the call.
+// Unwrap returns the underlying cause, such as the context's error.
 func (e *Error) Unwrap() error { return e.cause }
 
 func fromDetail(d *kvpb.ErrorDetail) *Error {

@@ -35,8 +35,7 @@ func Example() {
 	// Output: true world
 }
 
-// Take a lock that nobody holds. A condition that does not hold is an answer,
-// not an error.
+// Acquire a lock if it is free. A failed condition is a result, not an error.
 func ExampleClient_Put_condition() {
 	router := serve(newData(), "")
 	defer router.server.Stop()
@@ -90,9 +89,8 @@ func ExampleClient_Scan() {
 	// fruit/pear 1 kg
 }
 
-// Without a session, a write whose outcome is unknown is for the caller to judge:
-// this one may be repeated, for putting the same value twice does no harm if
-// nobody else writes the key.
+// Without a session, the caller handles unknown outcomes. Repeating this put is safe if no
+// other client writes the key.
 func ExampleError() {
 	router := serve(newData(), "")
 	defer router.server.Stop()

@@ -32,9 +32,9 @@ type data struct {
 type fake struct {
 	kvpb.UnimplementedKVServer
 	*data
-	addr   string
-	server *grpc.Server
-	door   *door
+	addr     string
+	server   *grpc.Server
+	pausable *pausableListener
 
 	script func(*kvpb.Request) (*kvpb.Response, bool) // guarded by data.mu
 	// scanned ends a scan with an error after so many records, once.
@@ -58,24 +58,23 @@ func serve(d *data, addr string) *fake {
 	}
 	f := &fake{
 		data: d, addr: l.Addr().String(), server: grpc.NewServer(callstream.ServerOptions()...),
-		door: &door{Listener: l, goOn: make(chan struct{})},
+		pausable: &pausableListener{Listener: l, goOn: make(chan struct{})},
 	}
 	kvpb.RegisterKVServer(f.server, f)
 	healthpb.RegisterHealthServer(f.server, health.NewServer())
-	go func() { _ = f.server.Serve(f.door) }()
+	go func() { _ = f.server.Serve(f.pausable) }()
 	return f
 }
 
-// door is the listener of a process that can be stopped: its system takes what
-// comes then, and it reads none of it.
-type door struct {
+// pausableListener simulates a stopped process: the kernel accepts data that is never read.
+type pausableListener struct {
 	net.Listener
 
 	stopped atomic.Bool
 	goOn    chan struct{}
 }
 
-func (d *door) Accept() (net.Conn, error) {
+func (d *pausableListener) Accept() (net.Conn, error) {
 	c, err := d.Listener.Accept()
 	return &caller{c, d}, err
 }
@@ -83,13 +82,13 @@ func (d *door) Accept() (net.Conn, error) {
 type caller struct {
 	net.Conn
 
-	door *door
+	pausable *pausableListener
 }
 
 func (c *caller) Read(to []byte) (int, error) {
 	n, err := c.Conn.Read(to)
-	if c.door.stopped.Load() {
-		<-c.door.goOn
+	if c.pausable.stopped.Load() {
+		<-c.pausable.goOn
 	}
 	return n, err
 }

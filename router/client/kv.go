@@ -16,10 +16,10 @@ type Record struct {
 	Key, Value []byte
 	// Version grows with every change of the key.
 	Version uint64
-	// Expiry is when the record vanishes; zero if never.
+	// Expiry is when the record expires; zero if never.
 	Expiry time.Time
-	// ValueOmitted says of a Previous that Value was left out: the answer would
-	// have become too large, or the router was short of memory.
+	// ValueOmitted is set in Write.Previous if Value was dropped because the response was too
+	// large or the router was short of memory.
 	ValueOmitted bool
 }
 
@@ -27,30 +27,30 @@ type Record struct {
 type Write struct {
 	// Applied is false if a condition did not hold; then nothing changed.
 	Applied bool
-	// Version is what a Put wrote.
+	// Version is the version that a Put created.
 	Version uint64
 	// Existed says whether a Delete or an Expire found the key.
 	Existed bool
-	// Length is that of the value after an Append or a SetRange, Sum and SumText
-	// what an increment came to.
+	// Length is the value's length after Append or SetRange. Sum and SumText are the results of
+	// Increment and IncrementFloat.
 	Length  uint64
 	Sum     int64
 	SumText string
 	// Previous is the record before the call: if ReturnPrevious was given, or if
 	// the condition did not hold. Nil if there was none.
 	Previous *Record
-	// Expiry is when what was written vanishes; zero if never.
+	// Expiry is when the written record expires; zero if never.
 	Expiry time.Time
 }
 
-// Answer is one key's part of a BatchGet.
+// Answer is the result for one key of a BatchGet.
 type Answer struct {
 	Record Record
 	Found  bool
 	Err    error
 }
 
-// ReadOption changes what a read asks for.
+// ReadOption configures a read.
 type ReadOption func(*readOptions)
 
 type readOptions struct {
@@ -58,19 +58,18 @@ type readOptions struct {
 	omitValue bool
 }
 
-// Stale lets any replica answer, from a state that held at most maxAge ago as
-// far as the stores' clocks agree. Such a read may show what a shard that is
-// formed anew after a disaster has lost.
+// Stale lets any replica serve the read from data at most maxAge old, subject to clock skew
+// between stores. It may return writes that a shard lost in disaster recovery.
 func Stale(maxAge time.Duration) ReadOption {
 	return func(o *readOptions) {
 		o.stale = &kvpb.Stale{MaxAgeMs: uint32(min(max(0, maxAge.Milliseconds()), math.MaxUint32))}
 	}
 }
 
-// OmitValue asks whether a key exists, and for its version and expiry.
+// OmitValue reads only a key's existence, version and expiry.
 func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true } }
 
-// Get reads a key. It sees every write that was answered before it began.
+// Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
 func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (record Record, found bool, err error) {
 	var o readOptions
 	for _, option := range options {
@@ -86,11 +85,11 @@ func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (re
 	return Record{Key: key, Value: got.GetValue(), Version: got.GetVersion(), Expiry: timeOf(got.GetExpiryMs())}, got.GetFound(), nil
 }
 
-// batchWidth bounds the keys of one BatchGet that are under way at once.
+// batchWidth bounds the keys of one BatchGet that are in flight at once.
 const batchWidth = 256
 
-// BatchGet reads many keys and gives one answer for each, in their order. Each
-// is linearizable; together they are not one snapshot.
+// BatchGet returns one answer per key, in order. Each read is linearizable, but together they
+// are not a snapshot.
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
 	answers := make([]Answer, len(keys))
 	var group errgroup.Group
@@ -99,7 +98,7 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 		group.Go(func() error {
 			a := &answers[i]
 			a.Record, a.Found, a.Err = c.Get(ctx, key, options...)
-			return nil // each answer has its own
+			return nil // errors are reported per key
 		})
 	}
 	_ = group.Wait()
@@ -118,7 +117,7 @@ func recordOf(r *kvpb.Record) Record {
 	return Record{Key: r.Key, Value: r.Value, Version: r.Version, Expiry: timeOf(r.ExpiryMs), ValueOmitted: r.ValueOmitted}
 }
 
-// timeOf is a time on the wire; the zero time if there is none.
+// timeOf converts Unix milliseconds; 0 becomes the zero time.
 func timeOf(ms uint64) time.Time {
 	if ms == 0 {
 		return time.Time{}

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Range is what a Scan reads. The zero value is the whole store.
+// Range selects keys for Scan and DeleteRange. The zero value selects all keys.
 type Range struct {
-	// Start is inclusive, End exclusive; empty means no bound. Not together with
+	// Start is inclusive and End exclusive; empty means unbounded. They cannot be combined with
 	// Prefix.
 	Start, End []byte
 	Prefix     []byte
@@ -28,16 +28,14 @@ type Range struct {
 	StaleBy time.Duration
 }
 
-// Scan yields records in key order over the whole store. A key that is present
-// throughout comes exactly once; the records together are not one snapshot. If
-// a router fails, the scan goes on behind the last key on another. An error is
-// the last thing it yields.
+// Scan yields the records of all shards in key order. It is not a snapshot, but a key that
+// exists throughout is yielded exactly once. If a router fails, the scan resumes on another.
+// An error ends the iteration.
 //
-// The context bounds the whole scan; without a deadline it may take as long as
-// it goes on.
+// ctx bounds the whole scan. Without a deadline, it runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		s := &scan{pace: c.pace(), request: &kvpb.ScanRequest{
+		s := &scan{watchdog: c.watchdog(), request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
 		}}
 		if r.StaleBy > 0 {
@@ -53,7 +51,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 				attempt = 0
 			}
 			failed := explain(ctx, err)
-			if !resumable(failed) || !rest(ctx, attempt, s.patience(ctx)) {
+			if !resumable(failed) || !backOff(ctx, attempt, s.deadline(ctx)) {
 				yield(Record{}, failed)
 				return
 			}
@@ -61,15 +59,15 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	}
 }
 
-// scan is what is left of a Scan.
+// scan is the state of a Scan.
 type scan struct {
-	*pace
+	*watchdog
 
 	request *kvpb.ScanRequest
 	yielded uint64
 }
 
-// run reads from one router until the end, a failure, or the caller's wish.
+// run reads from one router until the end, an error, or yield returns false.
 func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 	ctx, router, end := s.begin(ctx)
 	defer end()
@@ -86,17 +84,17 @@ func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 			return broken(ctx, err)
 		}
 		for _, r := range message.Records {
-			done := s.pass(r.Key)
+			done := s.skipPast(r.Key)
 			if !yield(recordOf(r), nil) || done {
 				return nil
 			}
 		}
-		s.moved() // the time that the caller took is not the router's
+		s.progressed() // do not count the time spent in yield
 	}
 }
 
-// pass leaves a key behind. It is true if it was the last one wanted.
-func (s *scan) pass(key []byte) (done bool) {
+// skipPast moves the range past key and reports whether the scan is complete.
+func (s *scan) skipPast(key []byte) (done bool) {
 	s.yielded++
 	if r := s.request; len(r.Prefix) > 0 {
 		r.Start, r.End, r.Prefix = r.Prefix, kvpb.PrefixEnd(r.Prefix), nil

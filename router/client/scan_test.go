@@ -43,9 +43,9 @@ func TestScanResumes(t *testing.T) {
 	}
 }
 
-// A router that stands still says nothing, and its system takes all the same what
-// is sent to it. Scans and range deletions go on elsewhere before they give up.
-func TestAScanLeavesARouterThatStandsStill(t *testing.T) {
+// An unresponsive router's kernel still accepts data. Scans and range deletions must fail over
+// before they time out.
+func TestScanFailsOverFromUnresponsiveRouter(t *testing.T) {
 	t.Parallel()
 	d := newData()
 	d.rows["k"] = "v"

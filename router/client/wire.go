@@ -2,7 +2,7 @@ package client
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// request is the write as a request of its own.
+// request converts the op to a standalone request.
 func (o Op) request() *kvpb.Request {
 	switch is := o.write.Is.(type) {
 	case *kvpb.Write_Put:
@@ -21,7 +21,7 @@ func (o Op) request() *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Expire{Expire: o.write.GetExpire()}}
 }
 
-// answerOf is the answer to a single write as a batch would have it.
+// answerOf converts the response to a single write to its batch form.
 func answerOf(r *kvpb.Response) *kvpb.WriteAnswer {
 	switch is := r.Answer.(type) {
 	case *kvpb.Response_Put:

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// WriteOption guards a write or asks it for more.
+// WriteOption configures a write.
 type WriteOption func(*writeOptions)
 
 type writeOptions struct {
@@ -18,39 +18,35 @@ type writeOptions struct {
 	previous  bool
 }
 
-// TTL lets what is written vanish so long after it was applied. A millisecond is
-// the least.
+// TTL makes the record expire d after the write is applied. The minimum is 1 ms.
 func TTL(d time.Duration) WriteOption {
 	return func(o *writeOptions) {
 		o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(max(1, d.Milliseconds()))}}
 	}
 }
 
-// ExpireAt lets what is written vanish at a time. One that has passed removes
-// the key.
+// ExpireAt makes the record expire at t. A time in the past deletes the key.
 func ExpireAt(t time.Time) WriteOption {
 	return func(o *writeOptions) {
 		o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: uint64(max(0, t.UnixMilli()))}}
 	}
 }
 
-// KeepTTL leaves the expiry of the record that a Put replaces.
+// KeepTTL preserves the expiry of the record that a Put replaces.
 func KeepTTL() WriteOption {
 	return func(o *writeOptions) { o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}} }
 }
 
-// Never takes the expiry from a record: it is what Expire does without TTL or
-// ExpireAt.
+// Never removes a record's expiry. It is the default for Expire.
 func Never() WriteOption {
 	return func(o *writeOptions) { o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}} }
 }
 
-// ExpireWhen restricts an Expire by the expiry that the record has. A record
-// without one lives longer than any.
+// ExpireWhen is a condition on a record's current expiry. No expiry counts as later than any
+// time.
 type ExpireWhen = kvpb.ExpireWhen
 
-// What an Expire may be restricted to; Redis calls them NX, XX, GT, LT, and XX
-// with LT.
+// Conditions for OnlyWhen. In Redis they are NX, XX, GT, LT, and XX with LT.
 const (
 	WhenNone     ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_NONE
 	WhenAny      ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE
@@ -59,7 +55,7 @@ const (
 	WhenCutShort ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_CUT_SHORT
 )
 
-// OnlyWhen restricts an Expire; no other call heeds it.
+// OnlyWhen makes an Expire conditional. Other calls ignore it.
 func OnlyWhen(w ExpireWhen) WriteOption { return func(o *writeOptions) { o.when = w } }
 
 // IfAbsent applies the write only if the key does not exist.
@@ -99,7 +95,7 @@ func gather(options []WriteOption) writeOptions {
 	return o
 }
 
-// Put writes a key. Without an option the record lives for ever.
+// Put writes a key. By default the record never expires.
 func (c *Client) Put(ctx context.Context, key, value []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, PutOp(key, value, options...))
 }
@@ -109,20 +105,20 @@ func (c *Client) Delete(ctx context.Context, key []byte, options ...WriteOption)
 	return c.write(ctx, DeleteOp(key, options...))
 }
 
-// Expire changes how long a record lives, and may return it. Applied is false if
-// there is none, or if it was restricted by OnlyWhen.
+// Expire changes a record's expiry. Applied is false if the key does not exist or a condition
+// fails.
 func (c *Client) Expire(ctx context.Context, key []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, ExpireOp(key, options...))
 }
 
-// Append adds bytes behind a value, atomically, and returns the length that it
-// has then. A key that does not exist counts as empty.
+// Append atomically appends to a value and returns the new length. A missing key counts as
+// empty.
 func (c *Client) Append(ctx context.Context, key, value []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, AppendOp(key, value, options...))
 }
 
-// SetRange overwrites a part of a value, atomically; it grows with zero bytes if
-// it is too short.
+// SetRange atomically overwrites a value from offset, padding it with zero bytes if it is too
+// short.
 func (c *Client) SetRange(ctx context.Context, key []byte, offset uint64, value []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, SetRangeOp(key, offset, value, options...))
 }

@@ -13,30 +13,27 @@ import (
 )
 
 const (
-	// window is how many requests of one connection are under way at once.
+	// window is how many requests of one connection are in flight at once.
 	window = 256
-	// A batch is closed at so many requests; a command of more keys stands alone.
+	// Requests per batch. A command with more keys gets its own batch.
 	maxBatchRequests = 1024
-	// Commands that ask for nothing count too.
+	// Commands without requests count too.
 	maxBatchCalls = 1024
-	// Writes of one key in a row become one request up to so many bytes.
+	// Size limit for merging consecutive writes to one key.
 	maxMergedBytes = 256 << 10
-	// patience is how long answers wait for the others of their batch, so that
-	// all leave at once. One slow shard holds up nothing for longer than that
-	// but what stands behind it.
-	patience = 5 * time.Millisecond
+	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
+	// a slow shard delays only the replies that follow its own.
+	coalesceDelay = 5 * time.Millisecond
 )
 
-// batch carries out what a client has sent at once. The requests travel side by
-// side; only what concerns one key keeps its order, as far as the batch: reads
-// of one key share one request, writes in a row become one request that the
-// shard applies in order, and a command that cannot join ends the batch.
+// batch executes pipelined commands concurrently, preserving order only per key. Reads of one
+// key share a request. Consecutive writes to one key become one request that the shard applies
+// in order. A command that cannot join ends the batch.
 //
 // Sharing a read is linearizable because nothing starts before all commands of
 // the batch have arrived.
 //
-// Owned by the connection's goroutine; the slots are filled by whoever carries
-// the answers.
+// The connection's goroutine owns the batch; response callbacks fill the slots.
 type batch struct {
 	ctx    context.Context
 	store  Store
@@ -54,18 +51,18 @@ type batch struct {
 	byKey   map[uint64]*slot
 	indexed int
 
-	small     atomic.Int64 // bytes of answers that are not counted, as long as they are few
+	small     atomic.Int64 // bytes of small responses not charged to the budget
 	missing   atomic.Int64
 	impatient atomic.Bool
-	landed    chan struct{} // one place
+	completed chan struct{} // capacity 1
 	timer     *time.Timer
 	answers   []*kvpb.Response // of one call, used again
 }
 
-// call is a command on its way to an answer.
+// call is a command that awaits its reply.
 type call struct {
 	reply reply
-	refs  int // it has so many of the batch's refs
+	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command
 }
 
@@ -81,28 +78,28 @@ type ref struct {
 
 // slot is one request on its way.
 type slot struct {
-	ask
-	at     int                     // its place in the batch
-	merged *kvpb.BatchWriteRequest // set if it carries several writes
-	answer atomic.Pointer[kvpb.Response]
-	held   int // bytes of the answer
-	land   func(*kvpb.Response)
+	keyRequest
+	at      int                     // its place in the batch
+	merged  *kvpb.BatchWriteRequest // set if it carries several writes
+	answer  atomic.Pointer[kvpb.Response]
+	held    int // bytes of the answer
+	respond func(*kvpb.Response)
 }
 
 func newBatch(ctx context.Context, s Store, b *budget.Budget, flush func()) *batch {
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(coalesceDelay)
 	timer.Stop()
 	return &batch{
 		ctx: ctx, store: s, budget: b, flush: flush, seed: maphash.MakeSeed(),
-		byKey: map[uint64]*slot{}, landed: make(chan struct{}, 1), timer: timer,
+		byKey: map[uint64]*slot{}, completed: make(chan struct{}, 1), timer: timer,
 	}
 }
 
 func (b *batch) empty() bool { return len(b.calls) == 0 }
 
-// add takes a command in. It is false, and changes nothing, if the command has
-// to wait until the batch has been settled.
-func (b *batch) add(asked []ask, r reply, held int) bool {
+// add appends a command. It returns false, changing nothing, if the batch must be executed
+// first.
+func (b *batch) add(asked []keyRequest, r reply, held int) bool {
 	if !b.empty() && !b.admits(asked) {
 		return false
 	}
@@ -114,29 +111,29 @@ func (b *batch) add(asked []ask, r reply, held int) bool {
 }
 
 // admits reports whether no request would overtake another of its key.
-func (b *batch) admits(asked []ask) bool {
+func (b *batch) admits(asked []keyRequest) bool {
 	if b.used+len(asked) > maxBatchRequests || len(b.calls) == maxBatchCalls {
 		return false
 	}
 	for i := range asked {
-		if s := b.find(asked[i].key); s != nil && !s.takes(&asked[i]) {
+		if s := b.find(asked[i].key); s != nil && !s.canShare(&asked[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// takes reports whether a request of the same key may share the slot.
-func (s *slot) takes(a *ask) bool {
+// canShare reports whether a request of the same key may share the slot.
+func (s *slot) canShare(a *keyRequest) bool {
 	switch {
-	case !bytes.Equal(s.key, a.key): // the hashes met by chance
+	case !bytes.Equal(s.key, a.key): // hash collision
 		return false
 	case s.certain != nil:
 		return false
 	case s.level != a.level:
 		return false // a shard below the higher level would refuse both
 	case s.write && a.write && a.shown && s.former:
-		return false // one answer has no room for several large values, and would lack the later ones
+		return false // one response cannot hold several large values
 	case s.write && a.write:
 		return s.bytes+a.bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
 	case !s.write && !a.write:
@@ -146,9 +143,9 @@ func (s *slot) takes(a *ask) bool {
 }
 
 // place gives a request a slot, that of its key if it may share it.
-func (b *batch) place(a ask) ref {
+func (b *batch) place(a keyRequest) ref {
 	s := b.find(a.key)
-	if s == nil || !s.takes(&a) {
+	if s == nil || !s.canShare(&a) {
 		return b.push(a)
 	}
 	if !a.write {
@@ -177,14 +174,14 @@ func (b *batch) find(key []byte) *slot {
 }
 
 // push takes another slot for a request.
-func (b *batch) push(a ask) ref {
+func (b *batch) push(a keyRequest) ref {
 	if b.used == len(b.slots) {
 		s := &slot{}
-		s.land = func(r *kvpb.Response) { b.fill(s, r) }
+		s.respond = func(r *kvpb.Response) { b.fill(s, r) }
 		b.slots = append(b.slots, s)
 	}
 	s := b.slots[b.used]
-	s.ask, s.at = a, b.used
+	s.keyRequest, s.at = a, b.used
 	b.used++
 	return ref{s, 0}
 }
@@ -193,7 +190,7 @@ func (b *batch) push(a ask) ref {
 // ask for half a million.
 const maxFreeBytes = 1 << 20
 
-// fill is called by whoever carries the answer.
+// fill is the response callback. It may run on any goroutine.
 func (b *batch) fill(s *slot, r *kvpb.Response) {
 	if n := s.valueBytes(r); n > budget.FreeBytes || n > 0 && b.small.Add(int64(n)) > maxFreeBytes {
 		switch {
@@ -220,25 +217,25 @@ func (s *slot) valueBytes(r *kvpb.Response) int {
 	if !s.former {
 		return 0
 	}
-	n := formerBytes(r)
+	n := previousBytes(r)
 	for _, a := range r.GetBatchWrite().GetAnswers() {
-		n += formerBytes(a)
+		n += previousBytes(a)
 	}
 	return n
 }
 
-// formerBytes is the size of the previous value in an answer.
-func formerBytes(a write.Answer) int { return len(write.ResultOf(a).Previous.GetValue()) }
+// previousBytes is the size of the previous value in an answer.
+func previousBytes(a write.Answer) int { return len(write.ResultOf(a).Previous.GetValue()) }
 
 func (b *batch) wake() {
 	select {
-	case b.landed <- struct{}{}:
+	case b.completed <- struct{}{}:
 	default:
 	}
 }
 
-// settle carries the batch out and writes all answers in order.
-func (b *batch) settle(w *writer) {
+// execute runs the batch and writes all replies in order.
+func (b *batch) execute(w *writer) {
 	b.start(window)
 	if b.begun == b.used {
 		b.awaitAll()
@@ -262,7 +259,7 @@ func (b *batch) settle(w *writer) {
 	b.clear()
 }
 
-// start lets requests leave until so many have been begun.
+// start starts requests until upTo have been started.
 func (b *batch) start(upTo int) {
 	upTo = min(upTo, b.used)
 	if b.begun >= upTo {
@@ -275,34 +272,34 @@ func (b *batch) start(upTo int) {
 			b.fill(s, s.certain)
 			continue
 		}
-		b.store.Start(b.ctx, s.request, s.land)
+		b.store.Start(b.ctx, s.request, s.respond)
 	}
 }
 
-// awaitAll waits until nothing is missing: not for long, unless it is all for one
-// command, whose answer nobody waits behind.
+// awaitAll waits for all responses, at most for coalesceDelay. With a single command there is
+// no limit, because no other reply is delayed.
 func (b *batch) awaitAll() {
 	if b.missing.Load() == 0 {
 		return
 	}
 	if len(b.calls) == 1 {
 		for b.missing.Load() > 0 {
-			<-b.landed
+			<-b.completed
 		}
 		return
 	}
-	b.timer.Reset(patience)
+	b.timer.Reset(coalesceDelay)
 	defer b.timer.Stop()
 	for b.missing.Load() > 0 {
 		select {
-		case <-b.landed:
+		case <-b.completed:
 		case <-b.timer.C:
 			return
 		}
 	}
 }
 
-// await waits for one answer, and starts what may be under way beside it.
+// await waits for one response and keeps the window of requests full.
 func (b *batch) await(r ref) *kvpb.Response {
 	s := r.slot
 	b.start(s.at + window)
@@ -310,7 +307,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 		b.flush()
 		b.impatient.Store(true)
 		for s.answer.Load() == nil {
-			<-b.landed
+			<-b.completed
 		}
 		b.impatient.Store(false)
 	}
@@ -321,19 +318,19 @@ func (b *batch) await(r ref) *kvpb.Response {
 	return nthAnswer(answer.GetBatchWrite(), r.nth)
 }
 
-// clear makes room for the next batch. All slots have landed.
+// clear resets the batch. All slots must be complete.
 func (b *batch) clear() {
 	for _, s := range b.slots[:b.used] {
 		if s.held > 0 {
 			b.budget.Release(s.held)
 		}
 		s.answer.Store(nil)
-		s.ask, s.merged, s.held = ask{}, nil, 0
+		s.keyRequest, s.merged, s.held = keyRequest{}, nil, 0
 	}
 	clear(b.calls)
 	clear(b.refs)
 	clear(b.byKey)
-	// What a large command took is not kept.
+	// Free the memory of a large command.
 	if len(b.slots) > window {
 		b.slots = append([]*slot(nil), b.slots[:window]...)
 	}

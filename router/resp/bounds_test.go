@@ -21,7 +21,7 @@ import (
 	"github.com/miruvor/miruvor/router/resp"
 )
 
-func TestOneClientTooManyIsToldSo(t *testing.T) {
+func TestExcessClientIsRejected(t *testing.T) {
 	s, addr := serve(t, newModel(), func(c *resp.Config) { c.MaxClients = 2 })
 	first := redistest.Dial(t, addr)
 	first.Do("ping")
@@ -80,7 +80,7 @@ func TestClientsTogetherHoldOnlySoMuch(t *testing.T) {
 		n, err := strconv.Atoi(held)
 		return err == nil && n > 4*(4<<20-64<<10)
 	})
-	if got := c.Do("set", "b", value); !strings.HasPrefix(got, "-TRYAGAIN this router holds as many bytes") {
+	if got := c.Do("set", "b", value); !strings.HasPrefix(got, "-TRYAGAIN this router's memory limit") {
 		t.Fatalf("a further large command: %q", got)
 	}
 	if got := c.Do("set", "c", "small"); got != "+OK\r\n" {
@@ -95,7 +95,7 @@ func TestClientsTogetherHoldOnlySoMuch(t *testing.T) {
 	}
 }
 
-func TestAPromiseOfMuchCostsNothing(t *testing.T) {
+func TestAnnouncedLengthAllocatesNothing(t *testing.T) {
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	for range 50 {
 		c := redistest.Dial(t, addr)
@@ -106,7 +106,7 @@ func TestAPromiseOfMuchCostsNothing(t *testing.T) {
 	}
 }
 
-func TestAClientThatDoesNotReadIsLeft(t *testing.T) {
+func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	m := newModel()
 	s, addr := serve(t, m, func(c *resp.Config) { c.WriteTimeout = 100 * time.Millisecond })
 	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 1<<20))
@@ -134,7 +134,7 @@ func TestALargeAnswerIsNotGathered(t *testing.T) {
 }
 
 // The time is for a part of an answer: a slow line gets a large one whole.
-func TestAClientThatReadsSlowlyIsNotLeft(t *testing.T) {
+func TestSlowReaderStaysConnected(t *testing.T) {
 	const patience = time.Second // less than the whole takes
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.WriteTimeout = patience })
 	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
@@ -168,7 +168,7 @@ func TestHalfARequestAndGone(t *testing.T) {
 }
 
 // A command that has begun must go on, be it ever so slowly sent; who has none
-// under way may be silent for as long as he likes.
+// in flight may be silent for as long as he likes.
 func TestHalfACommandIsNotWaitedForForEver(t *testing.T) {
 	s, addr := serve(t, newModel(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
 	silent := redistest.Dial(t, addr)
@@ -269,9 +269,8 @@ func TestWhatIsNotTheProtocol(t *testing.T) {
 	}
 }
 
-// With TLS a client that is one too many can be told so only once it has spoken. One
-// that is silent keeps nobody out.
-func TestASilentClientTooManyKeepsNobodyOut(t *testing.T) {
+// Rejecting a TLS client needs its handshake. A silent one must not block others.
+func TestSilentRejectedClientDoesNotBlockAccept(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certified.Close()
 	s, err := resp.New(resp.Config{Store: newModel(), MaxClients: 1})
@@ -295,7 +294,7 @@ func TestASilentClientTooManyKeepsNobodyOut(t *testing.T) {
 	}
 	defer silent.Close()
 	dialer := &net.Dialer{Timeout: 5 * time.Second}
-	third, err := tls.DialWithDialer(dialer, "tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true}) // nobody checks the name here
+	third, err := tls.DialWithDialer(dialer, "tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true}) // the host name is not verified
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,12 +318,12 @@ func TestASilentClientTooManyKeepsNobodyOut(t *testing.T) {
 // forgetful takes whatever it is given, and has nothing.
 type forgetful struct{ *model }
 
-func (forgetful) Start(_ context.Context, r *kvpb.Request, land func(*kvpb.Response)) {
+func (forgetful) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	if r.GetPut() != nil {
-		land(&kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true}}})
+		respond(&kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true}}})
 		return
 	}
-	land(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}})
+	respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}})
 }
 
 // Most connections of a pool are idle most of the time. What they did last takes no
@@ -370,13 +369,13 @@ type generous struct {
 	value []byte
 }
 
-func (g generous) Start(_ context.Context, r *kvpb.Request, land func(*kvpb.Response)) {
+func (g generous) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	value := bytes.Clone(g.value)
 	if r.GetDelete() != nil {
-		land(&kvpb.Response{Answer: &kvpb.Response_Delete{Delete: &kvpb.DeleteResponse{Existed: true, Previous: &kvpb.Record{Value: value}}}})
+		respond(&kvpb.Response{Answer: &kvpb.Response_Delete{Delete: &kvpb.DeleteResponse{Existed: true, Previous: &kvpb.Record{Value: value}}}})
 		return
 	}
-	land(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}})
+	respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}})
 }
 
 // Many small values are as much as a large one.
@@ -387,7 +386,7 @@ func TestOneCommandCannotAskForEverything(t *testing.T) {
 	for i := range 2000 {
 		mget = append(mget, strconv.Itoa(i))
 	}
-	if got := c.Do(mget...); !strings.HasPrefix(got, "-TRYAGAIN this router holds as many bytes") {
+	if got := c.Do(mget...); !strings.HasPrefix(got, "-TRYAGAIN this router's memory limit") {
 		t.Errorf("60 MB where 16 are allowed: %.100q", got)
 	}
 	if got := c.Do(mget[:400]...); !strings.HasPrefix(got, "*399\r\n$30720\r\n") {

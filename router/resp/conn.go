@@ -15,84 +15,83 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Answers leave when so many bytes have been gathered.
+// Replies are flushed at this size.
 const maxReplyBytes = 64 << 10
 
-// maxPartBytes is how much a client takes within the write timeout.
+// maxPartBytes is how much a client must read within the write timeout.
 const maxPartBytes = 1 << 20
 
-// conn is one client's connection, served by one goroutine: a turn reads until
-// a command is complete, carries out all that are there, answers them in order,
-// and only then reads again. So a client that sends faster than the shards
-// answer is held up by its own socket, and needs no queue here.
+// conn is one client connection, served by one goroutine. It reads, executes all complete
+// commands, replies in order, and only then reads again. The socket provides backpressure, so
+// no queue is needed.
 type conn struct {
-	id     int64
-	server *Server
-	net    net.Conn
-	born   time.Time
+	id      int64
+	server  *Server
+	net     net.Conn
+	created time.Time
 
 	// Owned by the goroutine.
-	ctx     context.Context
-	there   context.Context // ends when the client has left; for what only it wants
-	reader  *reader
-	early   early
-	writer  writer
-	batch   *batch
-	planner planner
-	quit    bool // end behind the answers
-	tx      txState
-	err     error // of writing
-	late    late
-	stall   *time.Timer   // begins to read early
-	stalled chan struct{} // gets one when that has ended
-	left    func()        // ends there
+	ctx          context.Context
+	clientCtx    context.Context // ends when the client disconnects
+	reader       *reader
+	readAhead    readAhead
+	writer       writer
+	batch        *batch
+	planner      planner
+	quit         bool // close after the pending replies
+	tx           txState
+	err          error // of writing
+	readDeadline readDeadline
+	stall        *time.Timer   // starts read-ahead
+	stalled      chan struct{} // signaled when read-ahead has ended
+	onClose      func()        // cancels clientCtx
 
-	// Told to other connections by CLIENT LIST.
-	active atomic.Int64 // when the last command came, unix ms
-	last   atomic.Pointer[command]
-	mu     sync.Mutex
-	about  about
+	// Read by other connections for CLIENT LIST.
+	active     atomic.Int64 // when the last command came, unix ms
+	last       atomic.Pointer[command]
+	mu         sync.Mutex
+	clientInfo clientInfo
 }
 
-// about is what a client says of itself.
-type about struct {
+// clientInfo is the metadata that a client has set.
+type clientInfo struct {
 	name, libName, libVersion string
 	proto                     int
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
-	c := &conn{id: id, server: s, net: nc, born: time.Now(), ctx: ctx}
-	c.early = early{from: countingReader{nc, &s.stats.bytesIn}, budget: &s.budget}
-	c.reader = newReader(&c.early, &s.budget)
+	c := &conn{id: id, server: s, net: nc, created: time.Now(), ctx: ctx}
+	c.readAhead = readAhead{from: countingReader{nc, &s.stats.bytesIn}, budget: &s.budget}
+	c.reader = newReader(&c.readAhead, &s.budget)
 	c.stalled = make(chan struct{}, 1)
 	there, left := context.WithCancel(ctx)
-	c.there, c.left = there, left
+	c.clientCtx, c.onClose = there, left
 	c.stall = time.AfterFunc(time.Hour, func() {
-		c.hear(c.early.listen())
+		c.handleReadAheadEnd(c.readAhead.fill())
 		c.stalled <- struct{}{}
 	})
 	c.stall.Stop()
 	c.writer.proto, c.writer.flush = 2, c.flush
-	c.about.proto = 2
+	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, c.flush)
-	c.active.Store(c.born.UnixMilli())
+	c.active.Store(c.created.UnixMilli())
 	return c
 }
 
 // serve ends when the client leaves, breaks the protocol or says QUIT, or when
 // the server stops.
 func (c *conn) serve() {
-	defer c.left()
-	defer c.early.drop()
+	defer c.onClose()
+	defer c.readAhead.drop()
 	defer c.reader.abandon()
-	for c.turn() {
+	for c.runOnce() {
 	}
 }
 
-// turn carries out what has been read, and reads more.
-func (c *conn) turn() bool {
+// runOnce executes the buffered commands and reads more.
+func (c *conn) runOnce() bool {
 	breach := c.drain()
-	c.settle()
+	c.executeBatch()
 	if breach != nil {
 		c.writer.fail(breach.Error())
 	}
@@ -103,26 +102,26 @@ func (c *conn) turn() bool {
 	return c.read()
 }
 
-// late is how long the rest of a command is waited for. Who has begun one holds
-// memory that all share, and may be gone without a word.
-type late struct {
+// readDeadline bounds the wait for the rest of a command. A partial command holds shared
+// memory, and its client may be dead.
+type readDeadline struct {
 	set       bool // there is a deadline
-	milestone int  // of the reader, from which on it runs
+	milestone int  // reader.milestones when the deadline was set
 }
 
-// read reads more. Of a command that has begun each part must come in time.
+// read reads more input, with a deadline if a command is incomplete.
 func (c *conn) read() bool {
 	begun := c.reader.begun()
 	switch {
-	case begun && c.late != late{true, c.reader.milestones}:
-		c.late = late{true, c.reader.milestones}
+	case begun && c.readDeadline != readDeadline{true, c.reader.milestones}:
+		c.readDeadline = readDeadline{true, c.reader.milestones}
 		_ = c.net.SetReadDeadline(time.Now().Add(c.server.config.CommandTimeout))
-	case !begun && c.late.set:
-		c.late = late{}
+	case !begun && c.readDeadline.set:
+		c.readDeadline = readDeadline{}
 		_ = c.net.SetReadDeadline(time.Time{})
 	}
 	if c.server.stopping.Load() {
-		return false // a stop wakes by the deadline, which may just have been moved
+		return false // the deadline that Stop set may just have been overwritten
 	}
 	err := c.reader.fill()
 	if begun && errors.Is(err, os.ErrDeadlineExceeded) && !c.server.stopping.Load() {
@@ -132,37 +131,37 @@ func (c *conn) read() bool {
 	return err == nil
 }
 
-// drain takes in every command that is complete.
+// drain dispatches every complete command.
 func (c *conn) drain() error {
 	for !c.quit && c.err == nil {
 		q, ok, err := c.reader.next()
 		if err != nil || !ok {
 			return err
 		}
-		c.take(q)
+		c.dispatch(q)
 	}
 	return nil
 }
 
-// take plans a command and puts it into the batch.
-func (c *conn) take(q request) {
+// dispatch plans a command and puts it into the batch.
+func (c *conn) dispatch(q request) {
 	if q.refusal != "" {
 		c.reject(q, q.refusal)
 		return
 	}
-	cmd, trouble := c.server.table.find(q.args)
+	cmd, errText := c.server.table.find(q.args)
 	switch {
-	case trouble == "":
+	case errText == "":
 	case isHTTP(q.args[0]):
-		c.server.suspect(c.net.RemoteAddr())
+		c.server.warnHTTP(c.net.RemoteAddr())
 		c.reader.budget.Release(budget.Cost(q.bytes))
 		c.quit = true
 		return
 	default:
-		c.reject(q, trouble)
+		c.reject(q, errText)
 		return
 	}
-	c.note(cmd)
+	c.recordCommand(cmd)
 	c.planner.name, c.planner.refusal = cmd.name, ""
 	switch {
 	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
@@ -175,33 +174,32 @@ func (c *conn) take(q request) {
 		c.add(nil, c.local(cmd, q.args), q.bytes)
 		c.quit = cmd.ends
 	default:
-		c.settle()
+		c.executeBatch()
 		cmd.alone(c, &c.writer, q.args)
 		c.reader.budget.Release(budget.Cost(q.bytes))
 		c.writer.spill()
 	}
 }
 
-// isHTTP reports whether a command is the beginning of an HTTP request, or the one
-// of its headers that none lacks. A page from anywhere in somebody's browser can
-// send such requests here, and the lines of its body would be commands. So Redis
-// ends the connection, too.
+// isHTTP reports whether a command is an HTTP POST or Host line. Any web page can make a
+// browser send such a request, and its body would run as commands. Redis also closes the
+// connection.
 func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
 
 func (c *conn) plan(cmd *command, q request) {
 	if cmd.solo {
-		c.settle()
+		c.executeBatch()
 	}
 	r := cmd.plan(&c.planner, q.args)
 	if c.planner.refusal != "" {
 		r, c.planner.asked = fails(c.planner.refusal), nil
 	}
 	c.add(c.planner.asked, r, q.bytes)
-	c.planner.forget()
+	c.planner.reset()
 	if cmd.solo {
-		c.settle()
+		c.executeBatch()
 	}
 }
 
@@ -211,29 +209,29 @@ func (c *conn) local(cmd *command, args [][]byte) reply {
 }
 
 // add puts a command into the batch, after what it must not overtake.
-func (c *conn) add(asked []ask, r reply, held int) {
+func (c *conn) add(asked []keyRequest, r reply, held int) {
 	if !c.batch.add(asked, r, held) {
-		c.settle()
+		c.executeBatch()
 		c.batch.add(asked, r, held)
 	}
 }
 
-// settle answers all commands of the batch.
-func (c *conn) settle() {
+// executeBatch answers all commands of the batch.
+func (c *conn) executeBatch() {
 	if !c.batch.empty() {
-		c.batch.settle(&c.writer)
+		c.batch.execute(&c.writer)
 	}
 }
 
-// note keeps what CLIENT LIST and INFO tell.
-func (c *conn) note(cmd *command) {
+// recordCommand updates the statistics for CLIENT LIST and INFO.
+func (c *conn) recordCommand(cmd *command) {
 	c.last.Store(cmd)
 	c.active.Store(time.Now().UnixMilli())
 	c.server.stats.commands.Add(1)
 }
 
-// flush sends what has been gathered. A client that does not read its answers
-// is left after a while; until then it holds up nobody but itself.
+// flush sends the buffered replies. A client that does not read them blocks only itself, until
+// WriteTimeout disconnects it.
 func (c *conn) flush() {
 	c.server.stats.failed.Add(c.writer.failed)
 	c.writer.failed = 0
@@ -252,25 +250,25 @@ func (c *conn) flush() {
 	c.writer.buf = c.writer.buf[:0]
 }
 
-// send writes a part of the answers, and reads on if the client does not take it.
+// send writes part of the replies, and reads ahead if the write blocks.
 func (c *conn) send(part []byte) (int, error) {
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
-	c.attend()
-	defer c.resume()
+	c.startReadAhead()
+	defer c.stopReadAhead()
 	return c.net.Write(part)
 }
 
-// tell returns what the client said of itself.
-func (c *conn) tell() about {
+// getInfo returns the client's metadata.
+func (c *conn) getInfo() clientInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.about
+	return c.clientInfo
 }
 
-func (c *conn) learn(change func(*about)) {
+func (c *conn) updateInfo(change func(*clientInfo)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	change(&c.about)
+	change(&c.clientInfo)
 }
 
 // lower is an argument as an option or the name of a command.

@@ -6,29 +6,27 @@ import (
 	"sync"
 )
 
-// cursors remembers where scans go on. To a client a cursor is a number, but
-// the way goes through the keys in their order, and no key fits a number.
+// cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at
+// which a scan resumes.
 //
-// A number is drawn at random from 2^52 (clients keep cursors in doubles), so
-// one that was given by another router, or before a restart, is not taken for
-// another scan's: it is unknown, and the client hears so. A position stays after
-// it was used, for a client may ask again. When there are too many, those are
-// forgotten first that a scan has left behind, so that a quick one does not cost a
-// slow one its place, and then the one that has not been used for longest.
+// Cursors are random 52-bit numbers (some clients store them as doubles), so one from another
+// router or from before a restart is rejected as unknown. A used cursor stays valid, because
+// clients may retry. Eviction first removes cursors that their scan has passed, so a fast scan
+// cannot evict a slow one, then the least recently used.
 type cursors struct {
 	max      int
 	maxBytes int
 
 	mu    sync.Mutex
 	byID  map[uint64]*list.Element
-	order *list.List // of position, the last used at the front, what was left behind at the back
+	order *list.List // of position; evicted from the back
 	bytes int
 }
 
 type position struct {
 	id    uint64
 	after string // the last key that was looked at
-	from  uint64 // the cursor that led here, 0 if the scan began so
+	from  uint64 // the previous cursor, 0 at the start
 }
 
 const (
@@ -40,9 +38,8 @@ func newCursors(most int) *cursors {
 	return &cursors{max: most, maxBytes: maxCursorBytes, byID: map[uint64]*list.Element{}, order: list.New()}
 }
 
-// keep remembers a position to which a scan came from a cursor, and returns the
-// position's own, which is not zero.
-func (c *cursors) keep(after []byte, from uint64) uint64 {
+// add stores the position reached from a cursor and returns a new, nonzero cursor.
+func (c *cursors) add(after []byte, from uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := c.draw()
@@ -65,7 +62,7 @@ func (c *cursors) draw() uint64 {
 	}
 }
 
-// find returns the key behind which a scan goes on.
+// find returns the key after which a scan resumes.
 func (c *cursors) find(id uint64) (after []byte, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,7 +73,7 @@ func (c *cursors) find(id uint64) (after []byte, ok bool) {
 	c.order.MoveToFront(e)
 	p := e.Value.(position)
 	if before, ok := c.byID[p.from]; ok {
-		c.order.MoveToBack(before) // the client has what it led to
+		c.order.MoveToBack(before) // the client has received its successor
 	}
 	return []byte(p.after), true
 }

@@ -1,19 +1,14 @@
-// Package resp speaks the Redis protocol, RESP2 and RESP3, in front of a store
-// of another kind: the router's.
+// Package resp serves the Redis protocol, RESP2 and RESP3, on top of the router.
 //
-// The way of a command: reader (reader.go) cuts it out of the bytes, the table
-// (table.go) says how many arguments it takes, its plan (strings.go, numbers.go,
-// expiry.go, keys.go) turns it into requests, a batch (batch.go) carries the
-// requests of a whole pipeline out side by side, and the answers leave in the
-// order of the commands (writer.go). Commands that need no store (session.go,
-// introspect.go, info.go) answer when their turn comes; those that walk over all
-// keys (scan.go, walk.go) run alone.
+// reader.go parses a command and table.go looks it up. Its plan turns it into requests,
+// batch.go executes a pipeline concurrently, and writer.go encodes the replies in order. To
+// add a command, add a row and a plan to the file of its group (strings.go, numbers.go,
+// expiry.go, keys.go) and a row to docs/redis.md. Local commands are in session.go,
+// introspect.go and info.go. Keyspace scans (scan.go, walk.go) run outside batches.
 //
-// A connection is one goroutine (conn.go) and owns all that is its own; a Server
-// (server.go) owns the listener, the list of connections and what they share:
-// the bytes they may hold together (internal/budget) and the cursors of SCAN
-// (cursors.go). Everything is bounded.
+// Each connection's goroutine (conn.go) owns its state. The Server (server.go) owns the
+// listener, the connection list, the memory budget and the SCAN cursors (cursors.go).
 //
-// It imports proto, shard/partition and internal; what it needs of the router is
-// the interface Store. The texts of errors are Redis's own where it has one.
+// The package reaches the router only through Store. Error texts match Redis's where Redis has
+// the same error.
 package resp

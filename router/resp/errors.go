@@ -23,7 +23,7 @@ const (
 
 // The texts of bounds that Redis does not have.
 const (
-	tooMuchHeld    = "this router holds as many bytes of commands and answers as it may: send or ask for less at once"
+	tooMuchHeld    = "this router's memory limit for commands and replies is reached: send or ask for less at once"
 	errTooMuchHeld = "TRYAGAIN " + tooMuchHeld
 	errLoading     = "LOADING this router has no routes yet: is a placement driver running?"
 )
@@ -62,9 +62,8 @@ func failure(answers []*kvpb.Response) *kvpb.ErrorDetail {
 	return nil
 }
 
-// partial is what a write of several keys answers if some failed. A refusal
-// alone says that nothing was done, so it must not stand for a command that was
-// done in part.
+// partial returns the error for a multi-key write in which some keys failed. A refusal
+// promises no effect, so a partly applied command must not return one.
 func partial(answers []*kvpb.Response) string {
 	var failed int
 	var first, unknown *kvpb.ErrorDetail

@@ -9,19 +9,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// expiryCommands set and tell until when keys live. Times that are given as a
-// duration begin when the shard applies the command.
+// expiryCommands set and get expiry times. A TTL starts when the shard applies the command.
 func expiryCommands() []command {
 	rows := []command{
-		{name: "expire", since: "1.0.0", summary: "Let a key expire after so many seconds", plan: planExpire(1000, false)},
-		{name: "pexpire", since: "2.6.0", summary: "Let a key expire after so many milliseconds", plan: planExpire(1, false)},
+		{name: "expire", since: "1.0.0", summary: "Set a key's TTL in seconds", plan: planExpire(1000, false)},
+		{name: "pexpire", since: "2.6.0", summary: "Set a key's TTL in milliseconds", plan: planExpire(1, false)},
 		{name: "expireat", since: "1.2.0", summary: "Let a key expire at a Unix time in seconds", plan: planExpire(1000, true)},
 		{name: "pexpireat", since: "2.6.0", summary: "Let a key expire at a Unix time in milliseconds", plan: planExpire(1, true)},
-		{name: "persist", since: "2.2.0", summary: "Let a key live for ever", plan: planPersist},
-		{name: "ttl", since: "1.0.0", summary: "Tell how many seconds a key has to live", plan: planTTL(1000)},
-		{name: "pttl", since: "2.6.0", summary: "Tell how many milliseconds a key has to live", plan: planTTL(1)},
-		{name: "expiretime", since: "7.0.0", summary: "Tell the Unix time in seconds at which a key expires", plan: planExpireTime(1000)},
-		{name: "pexpiretime", since: "7.0.0", summary: "Tell the Unix time in milliseconds at which a key expires", plan: planExpireTime(1)},
+		{name: "persist", since: "2.2.0", summary: "Remove a key's expiry", plan: planPersist},
+		{name: "ttl", since: "1.0.0", summary: "Get a key's TTL in seconds", plan: planTTL(1000)},
+		{name: "pttl", since: "2.6.0", summary: "Get a key's TTL in milliseconds", plan: planTTL(1)},
+		{name: "expiretime", since: "7.0.0", summary: "Get the Unix time in seconds at which a key expires", plan: planExpireTime(1000)},
+		{name: "pexpiretime", since: "7.0.0", summary: "Get the Unix time in milliseconds at which a key expires", plan: planExpireTime(1)},
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -39,17 +38,16 @@ func expiryCommands() []command {
 	return rows
 }
 
-// planExpire serves EXPIRE and its kin: a time in units of so many
-// milliseconds, since 1970 or from now.
+// planExpire plans the EXPIRE family. unit is in milliseconds; absolute means Unix time.
 func planExpire(unit int64, absolute bool) func(*planner, [][]byte) reply {
 	return func(p *planner, args [][]byte) reply {
-		when, trouble := parseWhen(args[3:])
-		if trouble != "" {
-			return fails(trouble)
+		when, errText := parseWhen(args[3:])
+		if errText != "" {
+			return fails(errText)
 		}
-		expiry, trouble := parseDeadline(p.name, args[2], unit, absolute)
-		if trouble != "" {
-			return fails(trouble)
+		expiry, errText := parseDeadline(p.name, args[2], unit, absolute)
+		if errText != "" {
+			return fails(errText)
 		}
 		p.write(&write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: expiry, When: when})
 		return replyExpired
@@ -121,8 +119,7 @@ func planPersist(p *planner, args [][]byte) reply {
 }
 
 const (
-	// What TTL and its kin answer for a key that does not exist, and for one that
-	// lives for ever.
+	// Replies of the TTL family for a missing key and for a key without expiry.
 	noKey    = -2
 	noExpiry = -1
 )

@@ -2,12 +2,12 @@ package resp
 
 // Counting is how many wait for a walk over all keys that has not begun.
 func (s *Server) Counting() int {
-	s.tally.mu.Lock()
-	defer s.tally.mu.Unlock()
-	if s.tally.next == nil {
+	s.keyCounter.mu.Lock()
+	defer s.keyCounter.mu.Unlock()
+	if s.keyCounter.next == nil {
 		return 0
 	}
-	return s.tally.next.asked
+	return s.keyCounter.next.waiters
 }
 
 // Held is how much is held of large commands and answers.

@@ -14,12 +14,12 @@ type failing struct {
 	reasons map[string]kvpb.Reason
 }
 
-func (f failing) Start(ctx context.Context, r *kvpb.Request, land func(*kvpb.Response)) {
+func (f failing) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	if reason, fails := f.reasons[keyOf(r)]; fails {
-		land(refuse(reason, "shard 3\r\nhas no quorum"))
+		respond(refuse(reason, "shard 3\r\nhas no quorum"))
 		return
 	}
-	f.model.Start(ctx, r, land)
+	f.model.Start(ctx, r, respond)
 }
 
 func TestFailuresSayWhatTheyMayHaveDone(t *testing.T) {

@@ -2,9 +2,8 @@ package resp
 
 import "bytes"
 
-// glob matches a key with a pattern as Redis does: * ? [a-c] [^x] and \ before
-// a byte that means itself. It goes back to the last star alone, so no pattern
-// makes it slow.
+// glob is a Redis pattern: * ? [a-c] [^x], and \ to escape. Matching backtracks only to the
+// last star, so it never takes exponential time.
 type glob []byte
 
 // all reports whether every key matches.

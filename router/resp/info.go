@@ -11,22 +11,22 @@ import (
 	"time"
 )
 
-// serverCommands tell of this router.
+// serverCommands report on this router.
 func serverCommands() []command {
 	return []command{
 		commandCommand(), configCommand(),
 		{
 			name: "info", arity: -1, flags: "loading stale", categories: "dangerous",
 			tips:  "nondeterministic_output request_policy:all_shards response_policy:special",
-			group: "server", since: "1.0.0", complexity: "O(1)", summary: "Tell the state of this router", local: runInfo,
+			group: "server", since: "1.0.0", complexity: "O(1)", summary: "Get the state of this router", local: runInfo,
 		},
 		{
 			name: "time", arity: 1, flags: "loading stale fast", tips: "nondeterministic_output",
-			group: "server", since: "2.6.0", complexity: "O(1)", summary: "Tell the router's time", local: runTime,
+			group: "server", since: "2.6.0", complexity: "O(1)", summary: "Get the router's time", local: runTime,
 		},
 		{
 			name: "wait", arity: 3, flags: "noscript", categories: "connection", tips: "request_policy:all_shards response_policy:agg_min",
-			group: "generic", since: "3.0.0", complexity: "O(1)", summary: "Tell how many replicas surely have what was acknowledged", local: runWait,
+			group: "generic", since: "3.0.0", complexity: "O(1)", summary: "Get the number of replicas guaranteed to hold acknowledged writes", local: runWait,
 		},
 	}
 }
@@ -38,8 +38,8 @@ func runTime(_ *conn, w *writer, _ [][]byte) {
 	w.text(itoa(now % 1e6))
 }
 
-// runWait does not wait: whatever was acknowledged lies on a majority of its
-// shard's replicas. It answers how many that are besides the leader.
+// runWait returns at once, because acknowledged writes are already on a majority. It replies
+// with the size of that majority without the leader.
 func runWait(c *conn, w *writer, args [][]byte) {
 	if _, ok := parseInt(args[1]); !ok {
 		w.fail(errNotInteger)

@@ -24,7 +24,7 @@ func commandCommand() command {
 		sub("getkeys", -4, "2.8.13", "O(N) where N is the number of arguments", "Get the keys of a command", runCommandGetKeys),
 		sub("info", -2, "2.8.13", all, "Get what clients need to know of commands", runCommandInfo),
 		sub("list", -2, "7.0.0", all, "Get the names of commands", runCommandList),
-		sub("help", 2, "5.0.0", "O(1)", "Tell of the subcommands", help("COMMAND",
+		sub("help", 2, "5.0.0", "O(1)", "List the subcommands", help("COMMAND",
 			"(no subcommand)", "Return details about all commands.",
 			"COUNT", "Return the number of commands.",
 			"LIST [FILTERBY <ACLCAT <category> | PATTERN <pattern> | MODULE <name>>]", "Return the names of commands.",
@@ -227,11 +227,11 @@ func runCommandList(c *conn, w *writer, args [][]byte) {
 }
 
 func runCommandGetKeys(c *conn, w *writer, args [][]byte) {
-	cmd, trouble := c.server.table.find(args[2:])
+	cmd, errText := c.server.table.find(args[2:])
 	switch {
 	case cmd == nil && c.server.table.lookup(args[2]) == nil:
 		w.fail("ERR Invalid command specified")
-	case trouble != "":
+	case errText != "":
 		w.fail("ERR Invalid number of arguments specified for command")
 	case cmd.keys == noKeys:
 		w.fail("ERR The command has no key arguments")

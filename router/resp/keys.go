@@ -12,12 +12,12 @@ func keyCommands() []command {
 		{
 			name: "del", arity: -2, flags: "write", keys: allKeys, categories: "keyspace",
 			tips: "request_policy:multi_shard response_policy:agg_sum", group: "generic", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete keys, each by itself", plan: planDelete,
+			complexity: "O(N) where N is the number of keys", summary: "Delete keys, not atomically", plan: planDelete,
 		},
 		{
 			name: "unlink", arity: -2, flags: "write fast", keys: allKeys, categories: "keyspace",
 			tips: "request_policy:multi_shard response_policy:agg_sum", group: "generic", since: "4.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete keys, each by itself (the same as DEL)", plan: planDelete,
+			complexity: "O(N) where N is the number of keys", summary: "Delete keys, not atomically (the same as DEL)", plan: planDelete,
 		},
 		{
 			name: "exists", arity: -2, flags: "readonly fast", keys: allKeys, categories: "keyspace",
@@ -31,7 +31,7 @@ func keyCommands() []command {
 		},
 		{
 			name: "type", arity: 2, flags: "readonly fast", keys: oneKey, categories: "keyspace", group: "generic", since: "1.0.0",
-			complexity: "O(1)", summary: "Tell the type of a key: string or none", plan: planType,
+			complexity: "O(1)", summary: "Get the type of a key: string or none", plan: planType,
 		},
 	}
 }

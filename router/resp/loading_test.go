@@ -45,7 +45,7 @@ type starting struct {
 
 func (s *starting) Ready() bool { return s.routes.Load() }
 
-// TestWhatCommandTellsIsWhatRedisTells checks that the flags are those of Redis.
+// TestCommandOutputMatchesRedis checks that the flags are those of Redis.
 func TestWithoutRoutesOnlyCommandsWithTheLoadingFlagRun(t *testing.T) {
 	for _, c := range allCommands(t) {
 		got := converse(t, &starting{model: newModel()}, byteByByte(redistest.Encode(c.args...)))

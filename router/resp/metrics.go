@@ -14,7 +14,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 	}
 	r.MustRegister(
 		counter("connections", "Connections of Redis clients that were accepted.", s.stats.accepted.Load),
-		counter("rejected_connections", "Connections that were one too many.", s.stats.rejected.Load),
+		counter("rejected_connections", "Redis connections rejected at --redis-max-clients.", s.stats.rejected.Load),
 		counter("commands", "Commands of Redis clients.", s.stats.commands.Load),
 		counter("errors", "Commands that were answered with an error.", s.stats.failed.Load),
 		counter("unknown_cursors", "Calls of SCAN with a cursor that this router does not know.", s.stats.cursorsLost.Load),

@@ -31,7 +31,7 @@ type row struct {
 
 func newModel() *model { return &model{rows: map[string]row{}} }
 
-func (m *model) Start(_ context.Context, r *kvpb.Request, land func(*kvpb.Response)) {
+func (m *model) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	m.mu.Lock()
 	m.started = append(m.started, r)
 	hold := m.hold
@@ -40,7 +40,7 @@ func (m *model) Start(_ context.Context, r *kvpb.Request, land func(*kvpb.Respon
 		m.mu.Lock()
 		answer := m.apply(r)
 		m.mu.Unlock()
-		land(answer)
+		respond(answer)
 	}
 	if hold == nil || !hold(r, carryOut) {
 		carryOut()

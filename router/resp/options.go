@@ -8,7 +8,7 @@ import (
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 )
 
-// setOptions is what may stand behind SET and GETEX.
+// setOptions holds the options of SET and GETEX.
 type setOptions struct {
 	condition *kvpb.Condition
 	get       bool
@@ -61,9 +61,8 @@ func parseGetEx(name string, args [][]byte) (setOptions, string) {
 	return o, ""
 }
 
-// takeExpiry takes an option that sets the expiry and returns how many
-// arguments follow it, or -1 if it cannot stand here. The same option may stand
-// twice, and the last one counts: so Redis reads it.
+// takeExpiry consumes an expiry option and returns its number of arguments, or -1 if it is not
+// allowed here. As in Redis, the last of a repeated option wins.
 func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
 	if o.option != "" && o.option != option {
 		return -1
@@ -110,23 +109,23 @@ func within(ms int64) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, shardcmd.MaxTime))}}
 }
 
-// parseTTL reads a time to live in units of so many milliseconds. It must end
-// before the end of time, which is that of signed milliseconds since 1970.
+// parseTTL parses a TTL; unit is in milliseconds. The expiry must fit in int64 Unix
+// milliseconds.
 func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
-	ms, trouble := parsePositive(name, arg, unit)
-	if trouble == "" && ms > math.MaxInt64-time.Now().UnixMilli() {
-		trouble = errExpireTime(name)
+	ms, errText := parsePositive(name, arg, unit)
+	if errText == "" && ms > math.MaxInt64-time.Now().UnixMilli() {
+		errText = errExpireTime(name)
 	}
-	return within(ms), trouble
+	return within(ms), errText
 }
 
 // parseTime reads a time since 1970 in such units.
 func parseTime(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
-	ms, trouble := parsePositive(name, arg, unit)
-	return at(ms), trouble
+	ms, errText := parsePositive(name, arg, unit)
+	return at(ms), errText
 }
 
-func parsePositive(name string, arg []byte, unit int64) (ms int64, trouble string) {
+func parsePositive(name string, arg []byte, unit int64) (ms int64, errText string) {
 	n, ok := parseInt(arg)
 	switch {
 	case !ok:

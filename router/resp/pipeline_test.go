@@ -91,7 +91,7 @@ func TestAPipelineTravelsSideBySideAndIsAnsweredInOrder(t *testing.T) {
 	g := closeGate(m, "a", "b", "c")
 	c.Send(pipeline("set a 1", "set b 2", "set c 3", "ping"))
 	for _, key := range []string{"a", "b", "c"} {
-		g.await(t, key) // all are under way although none was answered
+		g.await(t, key) // all are in flight although none was answered
 	}
 	g.open("c")
 	g.open("b")
@@ -129,7 +129,7 @@ func TestWritesOfOneKeyInARowAreOneRequest(t *testing.T) {
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	// The gate makes sure that the rest arrives as one: it is read while the
-	// first is under way.
+	// first is in flight.
 	g := closeGate(m, "gate")
 	c.Send(pipeline("set gate 1"))
 	g.await(t, "gate")
@@ -244,7 +244,7 @@ func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
 			}
 			defer c.Close()
 			if secure {
-				c = tls.Client(c, &tls.Config{InsecureSkipVerify: true}) // nobody checks the name here
+				c = tls.Client(c, &tls.Config{InsecureSkipVerify: true}) // the host name is not verified
 			}
 			value := strings.Repeat("v", 1000)
 			const n = 500_000 // 12 MB of commands, and 500 of answers

@@ -15,22 +15,21 @@ const (
 // planner collects the requests of one command.
 type planner struct {
 	name  string // of the command, for its errors
-	asked []ask
-	// refusal is set if a write asks for what no shard takes.
+	asked []keyRequest
+	// refusal is set if a write is invalid.
 	refusal string
 }
 
-// forget lets go of the requests of a command that has been planned. The client may
-// be silent from now on, for ever, and its last value would stay here with it.
-func (p *planner) forget() {
+// reset drops the planned requests, so an idle connection does not retain its last value.
+func (p *planner) reset() {
 	clear(p.asked)
 	if p.asked = p.asked[:0]; cap(p.asked) > window {
 		p.asked = nil
 	}
 }
 
-// ask is one request for one key.
-type ask struct {
+// keyRequest is one request for one key.
+type keyRequest struct {
 	request *kvpb.Request
 	key     []byte
 	write   bool
@@ -53,19 +52,19 @@ func (p *planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 func (p *planner) head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue: true}) }
 
 func (p *planner) read(r *kvpb.GetRequest) {
-	a := ask{request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, key: r.Key}
+	a := keyRequest{request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, key: r.Key}
 	if impossible(r.Key) {
 		a.certain = &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}}
 	}
 	p.asked = append(p.asked, a)
 }
 
-// impossible reports whether no record can have the key. Redis takes such keys,
-// so reading one is no error: there is nothing under it.
+// impossible reports whether the key cannot be stored. Redis accepts such keys, so a read
+// finds nothing instead of failing.
 func impossible(key []byte) bool { return len(key) == 0 || len(key) > maxKeyBytes }
 
 func (p *planner) write(w *write.Write) {
-	a := ask{
+	a := keyRequest{
 		request: w.Request(), key: w.Key, write: true, level: w.Op.Level(), bytes: len(w.Key) + len(w.Value),
 		former: w.ReturnPrevious || w.Condition != nil, shown: w.ReturnPrevious,
 	}
@@ -83,7 +82,7 @@ func (p *planner) write(w *write.Write) {
 	p.asked = append(p.asked, a)
 }
 
-// nthAnswer takes one answer out of that to several writes.
+// nthAnswer extracts one write's response from a batch response.
 func nthAnswer(r *kvpb.BatchWriteResponse, n int) *kvpb.Response {
 	if n >= len(r.GetAnswers()) {
 		return refused(kvpb.Reason_REASON_FAULT, "a shard left a write of a batch without an answer")

@@ -12,8 +12,8 @@ import (
 const (
 	// A line, be it a header or an inline command, ends within so many bytes.
 	maxLineBytes = 64 << 10
-	// What Redis allows by default. A longer argument is a breach of the
-	// protocol; one that only exceeds our limits is read over and refused.
+	// Redis's default limits. Exceeding them is a protocol error; a command that exceeds only our
+	// limits is skipped and refused.
 	maxProtocolBulk = 512 << 20
 	maxProtocolArgs = math.MaxInt32
 	// The arguments of one command together, each counted with argOverhead.
@@ -25,15 +25,13 @@ const (
 	arenaBytes   = 4 << 10
 )
 
-// breach is input that is not the Redis protocol. Nothing behind it can be
-// understood, so the connection ends with it.
-type breach string
+// protocolError is malformed input. Parsing cannot continue, so the connection is closed.
+type protocolError string
 
-func (b breach) Error() string { return "ERR Protocol error: " + string(b) }
+func (b protocolError) Error() string { return "ERR Protocol error: " + string(b) }
 
-// reader cuts commands out of what a client sends. It keeps where it stopped,
-// so nothing is looked at twice, and takes memory only as bytes arrive: a
-// header that promises a gigabyte costs nothing.
+// reader parses commands incrementally, without rescanning. It allocates only as bytes arrive,
+// so a header that announces a gigabyte costs nothing.
 type reader struct {
 	from   io.Reader
 	budget *budget.Budget
@@ -51,19 +49,17 @@ type reader struct {
 	args    [][]byte // complete arguments
 	arg     []byte   // the beginning of the present argument
 	size    int      // bytes held for the command
-	refusal string   // why the command is only read over
+	refusal string   // why the command is being skipped
 
-	// arena is where small arguments lie. Arguments outlive the command: a
-	// request may still be in a message that is being written when its command
-	// has been answered. So an arena is never used again.
+	// arena holds small arguments. It is never reused, because an outgoing message may still refer
+	// to an argument after its command was answered.
 	arena []byte
 }
 
 // request is one command as it came.
 type request struct {
 	args [][]byte
-	// refusal is set if the command was too large: it was read over, and args
-	// lack what did not fit.
+	// refusal is set if the command was skipped as too large; args is then incomplete.
 	refusal string
 	bytes   int // what it holds
 }
@@ -100,7 +96,7 @@ func (r *reader) fill() error {
 	switch {
 	case r.start == r.end:
 		r.start, r.end = 0, 0
-		r.rest()
+		r.shrink()
 	case r.start > 0:
 		r.end = copy(r.buf, r.buf[r.start:r.end])
 		r.start = 0
@@ -131,8 +127,8 @@ func (r *reader) fill() error {
 // begun reports whether a command has begun that is not complete.
 func (r *reader) begun() bool { return r.left > 0 || r.start < r.end }
 
-// rest gives memory back when little comes: most connections are idle.
-func (r *reader) rest() {
+// shrink frees buffer memory after a small read: most connections are idle.
+func (r *reader) shrink() {
 	if r.last < len(r.buf)/4 && len(r.buf) > minReadBytes {
 		r.buf = make([]byte, len(r.buf)/2)
 	}
@@ -153,7 +149,7 @@ func (r *reader) begin() (bool, error) {
 	}
 	n, ok := parseLength(line[1:])
 	if !ok || n > maxProtocolArgs {
-		return false, breach("invalid multibulk length")
+		return false, protocolError("invalid multibulk length")
 	}
 	if n > 0 {
 		r.left = n
@@ -166,7 +162,7 @@ func (r *reader) inline() (bool, error) {
 	i := r.lineEnd('\n')
 	if i < 0 {
 		if r.end-r.start > maxLineBytes {
-			return false, breach("too big inline request")
+			return false, protocolError("too big inline request")
 		}
 		return false, nil
 	}
@@ -174,7 +170,7 @@ func (r *reader) inline() (bool, error) {
 	r.start += i + 1
 	words, ok := splitWords(bytes.TrimSuffix(line, []byte("\r")))
 	if !ok {
-		return false, breach("unbalanced quotes in request")
+		return false, protocolError("unbalanced quotes in request")
 	}
 	r.args = words
 	return true, nil
@@ -206,35 +202,35 @@ func (r *reader) header() (bool, error) {
 	}
 	if len(line) == 0 || line[0] != '$' {
 		shown := append(line, '\r')[:1] // of an empty line Redis shows its end
-		return false, breach("expected '$', got '" + string(shown) + "'")
+		return false, protocolError("expected '$', got '" + string(shown) + "'")
 	}
 	n, ok := parseLength(line[1:])
 	if !ok || n < 0 || n > maxProtocolBulk {
-		return false, breach("invalid bulk length")
+		return false, protocolError("invalid bulk length")
 	}
 	r.bulk = n + len("\r\n")
 	r.admit(argOverhead)
 	if r.size+n > r.limit {
-		r.giveUp(errCommandTooLarge)
+		r.skipCommand(errCommandTooLarge)
 	}
 	return true, nil
 }
 
-// admit counts bytes that arrived, or gives the command up.
+// admit charges received bytes, or starts to skip the command.
 func (r *reader) admit(n int) {
 	switch {
 	case r.refusal != "":
 		return
 	case r.size+n > r.limit:
-		r.giveUp(errCommandTooLarge)
+		r.skipCommand(errCommandTooLarge)
 	case !r.budget.TryGrow(r.size, r.size+n):
-		r.giveUp(errTooMuchHeld)
+		r.skipCommand(errTooMuchHeld)
 	default:
 		r.size += n
 	}
 }
 
-func (r *reader) giveUp(why string) {
+func (r *reader) skipCommand(why string) {
 	r.refusal, r.arg = why, nil
 	if len(r.args) > 1 {
 		r.args = r.args[:1] // the name, for the statistics
@@ -248,13 +244,13 @@ func (r *reader) abandon() {
 	r.size = 0
 }
 
-// body takes what has been read of the present argument. The CRLF behind it is
-// not looked at, as Redis does not.
+// body consumes the buffered part of the current argument. Like Redis, it does not check the
+// trailing CRLF.
 func (r *reader) body() bool {
 	have := r.end - r.start
 	if r.bulk <= have && r.arg == nil && r.refusal == "" { // the common case: all of it is here
 		r.admit(r.bulk)
-		r.keep(r.buf[r.start : r.start+r.bulk-2])
+		r.copyArg(r.buf[r.start : r.start+r.bulk-2])
 		r.start += r.bulk
 		return true
 	}
@@ -275,8 +271,8 @@ func (r *reader) body() bool {
 	return true
 }
 
-// keep copies an argument out of the buffer.
-func (r *reader) keep(b []byte) {
+// copyArg copies an argument out of the buffer.
+func (r *reader) copyArg(b []byte) {
 	if r.refusal != "" {
 		return
 	}
@@ -294,7 +290,7 @@ func (r *reader) keep(b []byte) {
 
 // line takes a line that ends with CRLF. As in Redis, the CR ends it and the
 // byte behind is taken for the LF.
-func (r *reader) line(tooLong breach) ([]byte, bool, error) {
+func (r *reader) line(tooLong protocolError) ([]byte, bool, error) {
 	rest := r.buf[r.start:r.end]
 	i := r.lineEnd('\r')
 	if i < 0 {

@@ -13,11 +13,10 @@ import (
 
 const (
 	defaultScanCount = 10
-	// One call looks at so many keys and answers so many bytes at most, whatever
-	// COUNT says; it is a hint in Redis, too.
+	// Limits of one SCAN call, regardless of COUNT, which is only a hint in Redis too.
 	maxScanCount = 10_000
 	maxScanBytes = 1 << 20
-	// What KEYS may answer.
+	// Size limit of a KEYS reply.
 	maxKeysBytes = 64 << 20
 )
 
@@ -26,7 +25,7 @@ type scanOptions struct {
 	cursor uint64
 	count  int
 	match  glob
-	none   bool // of another type than string there are none
+	none   bool // TYPE is not string, so nothing matches
 }
 
 func parseScan(args [][]byte) (scanOptions, string) {
@@ -74,9 +73,9 @@ func parseCursor(arg []byte) (uint64, bool) {
 // runScan answers SCAN: the keys behind the cursor's position, in key order. A
 // key that is there from the first call to the last is returned exactly once.
 func runScan(c *conn, w *writer, args [][]byte) {
-	o, trouble := parseScan(args)
-	if trouble != "" {
-		w.fail(trouble)
+	o, errText := parseScan(args)
+	if errText != "" {
+		w.fail(errText)
 		return
 	}
 	r := rangeOf(o.match)
@@ -85,10 +84,10 @@ func runScan(c *conn, w *writer, args [][]byte) {
 		after, ok := c.server.cursors.find(o.cursor)
 		if !ok {
 			c.server.stats.cursorsLost.Add(1)
-			w.fail(fmt.Sprintf("ERR unknown cursor %d: it is of another router, or was forgotten; begin again with SCAN 0", o.cursor))
+			w.fail(fmt.Sprintf("ERR unknown cursor %d: it belongs to another router or was evicted; restart with SCAN 0", o.cursor))
 			return
 		}
-		r.Start = behind(after, r.Start)
+		r.Start = resumeKey(after, r.Start)
 	}
 	page, err := c.walk(r, o)
 	if err != nil {
@@ -97,7 +96,7 @@ func runScan(c *conn, w *writer, args [][]byte) {
 	}
 	next := uint64(0)
 	if page.more {
-		next = c.server.cursors.keep(page.last, o.cursor)
+		next = c.server.cursors.add(page.last, o.cursor)
 	}
 	w.array(2)
 	w.text(strconv.FormatUint(next, 10))
@@ -107,8 +106,8 @@ func runScan(c *conn, w *writer, args [][]byte) {
 	}
 }
 
-// behind is the first key that may follow, within a range that begins at start.
-func behind(after, start []byte) []byte {
+// resumeKey returns the first possible key past after, in a range that begins at start.
+func resumeKey(after, start []byte) []byte {
 	next := append(after, 0)
 	if bytes.Compare(next, start) < 0 {
 		return start
@@ -154,7 +153,7 @@ func (c *conn) walk(r *kvpb.ScanRequest, o scanOptions) (scanPage, error) {
 	return page, err
 }
 
-// runKeys answers KEYS: all at once, so only as many as may be held.
+// runKeys serves KEYS. The reply is buffered, so its size is limited.
 func runKeys(c *conn, w *writer, args [][]byte) {
 	pattern := glob(args[1])
 	r := rangeOf(pattern)
@@ -179,7 +178,7 @@ func runKeys(c *conn, w *writer, args [][]byte) {
 	case err != nil:
 		w.fail(textOfError(err))
 	case tooMuch:
-		w.fail(fmt.Sprintf("ERR KEYS finds more than it may answer (%d MiB): use SCAN", maxKeysBytes>>20))
+		w.fail(fmt.Sprintf("ERR KEYS exceeds the reply size limit (%d MiB): use SCAN", maxKeysBytes>>20))
 	default:
 		w.array(len(keys))
 		for _, key := range keys {
@@ -192,8 +191,8 @@ func runKeys(c *conn, w *writer, args [][]byte) {
 // runDBSize counts the keys by walking over all of them.
 func runDBSize(c *conn, w *writer, _ [][]byte) {
 	var n int64
-	err := c.search(func(ctx context.Context) (err error) {
-		n, err = c.server.tally.count(ctx, c.server.count)
+	err := c.whileConnected(func(ctx context.Context) (err error) {
+		n, err = c.server.keyCounter.count(ctx, c.server.count)
 		return err
 	})
 	if err != nil {

@@ -93,7 +93,7 @@ func TestACursorThatIsNotKnownIsAnError(t *testing.T) {
 		t.Fatalf("a forgotten cursor: %v", err)
 	}
 	if _, _, err := scan(12345); err == nil || !strings.HasPrefix(err.Error(), "ERR unknown cursor 12345") {
-		t.Fatalf("a cursor of nobody: %v", err)
+		t.Fatalf("an unknown cursor: %v", err)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestFlushOnlyWhereItIsAllowed(t *testing.T) {
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.AllowFlush = false })
 	c := redistest.Dial(t, addr)
 	c.Do("set", "a", "1")
-	if got := c.Do("flushall"); !strings.HasPrefix(got, "-ERR this router removes no whole stores") {
+	if got := c.Do("flushall"); !strings.HasPrefix(got, "-ERR flushing is disabled") {
 		t.Fatal(got)
 	}
 	if got := c.Do("get", "a"); got != "$1\r\n1\r\n" {

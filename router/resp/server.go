@@ -19,17 +19,16 @@ import (
 type Config struct {
 	// Store carries requests out. Required.
 	Store Store
-	// MaxClients bounds the connections. Default 10,000, as of Redis; one more is
-	// told so and closed.
+	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
+	// and are closed.
 	MaxClients int
 	// MaxHeldBytes bounds the large commands and answers that all connections
 	// together hold. Default 256 MiB; beyond it they are refused with TRYAGAIN.
 	MaxHeldBytes int64
-	// WriteTimeout is how long a client may take over the next MiB of its answers.
-	// Default 30 s.
+	// WriteTimeout bounds sending each MiB of replies. Default 30 s.
 	WriteTimeout time.Duration
-	// CommandTimeout is how long a client may take over the next 64 KiB of a
-	// command that it has begun. Default 30 s. Between commands there is no bound.
+	// CommandTimeout bounds the wait for the next 64 KiB of an incomplete command. Default 30 s.
+	// Idle connections never time out.
 	CommandTimeout time.Duration
 	// MaxCursors bounds the cursors of SCAN that are remembered. Default 65,536;
 	// the one that has not been used for longest is forgotten.
@@ -38,7 +37,7 @@ type Config struct {
 	AllowFlush bool
 	// Version is told by INFO and HELLO.
 	Version string
-	// Log receives what a person should know. Nil means silence.
+	// Log may be nil, which disables logging.
 	Log *slog.Logger
 }
 
@@ -80,22 +79,22 @@ func (c Config) validate() error {
 
 // Server serves the Redis protocol.
 type Server struct {
-	config  Config
-	table   table
-	budget  budget.Budget
-	cursors *cursors
-	tally   tally
-	stats   stats
-	born    time.Time
+	config     Config
+	table      table
+	budget     budget.Budget
+	cursors    *cursors
+	keyCounter keyCounter
+	stats      stats
+	born       time.Time
 
-	stopping atomic.Bool
-	clients  sync.WaitGroup
-	porch    chan struct{} // one place for each client that is being told of too many
-	mu       sync.Mutex
-	conns    map[int64]*conn // by id
-	nextID   int64
+	stopping  atomic.Bool
+	clients   sync.WaitGroup
+	rejecting chan struct{} // semaphore for connections being rejected
+	mu        sync.Mutex
+	conns     map[int64]*conn // by id
+	nextID    int64
 
-	suspected atomic.Int64 // the minute in which an HTTP request was last told of
+	httpWarnedAt atomic.Int64 // the minute of the last warning about HTTP
 }
 
 // stats counts since the start.
@@ -114,7 +113,7 @@ func New(c Config) (*Server, error) {
 	}
 	s := &Server{
 		config: c, table: newTable(), cursors: newCursors(c.MaxCursors), born: time.Now(),
-		porch: make(chan struct{}, maxPorch), conns: map[int64]*conn{},
+		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
 	s.budget.Max = c.MaxHeldBytes
 	return s, nil
@@ -173,59 +172,56 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) {
 	s.mu.Unlock()
 	if full {
 		s.stats.rejected.Add(1)
-		s.turnAway(nc)
+		s.reject(nc)
 		return
 	}
 	s.stats.accepted.Add(1)
 	go func() {
 		defer s.clients.Done()
-		defer s.leave(c)
+		defer s.removeConn(c)
 		c.serve()
 	}()
 }
 
 const (
-	// maxPorch is how many clients are told at once that there are too many;
-	// beyond them a connection is closed without a word.
-	maxPorch = 64
-	// farewell is how long that may take.
-	farewell = time.Second
+	// maxRejecting bounds concurrent rejections. Beyond it, connections close without a reply.
+	maxRejecting = 64
+	// rejectTimeout bounds one rejection.
+	rejectTimeout = time.Second
 )
 
-// turnAway tells a client that there is no room. With TLS nothing can be said
-// before the client has said something, so that nobody waits for it here: one
-// that is silent would keep out all who come behind it.
-func (s *Server) turnAway(nc net.Conn) {
+// reject sends the max-clients error in the background. With TLS the write waits for the
+// handshake, so a silent client would block the accept loop.
+func (s *Server) reject(nc net.Conn) {
 	select {
-	case s.porch <- struct{}{}:
+	case s.rejecting <- struct{}{}:
 	default:
 		_ = nc.Close()
 		return
 	}
 	go func() {
-		_ = nc.SetDeadline(time.Now().Add(farewell))
+		_ = nc.SetDeadline(time.Now().Add(rejectTimeout))
 		_, _ = nc.Write([]byte("-" + errMaxClients + "\r\n")) // it may have left
 		_ = nc.Close()
-		<-s.porch
+		<-s.rejecting
 	}()
 }
 
-// suspect tells that somebody speaks HTTP here, once a minute at most: a page may
-// try it often.
-func (s *Server) suspect(client net.Addr) {
-	if minute := time.Now().Unix() / 60; s.suspected.Swap(minute) != minute {
-		s.config.Log.Warn("an HTTP request came to the port for Redis clients, perhaps of a page that wants to write here; its connection was closed", "client", client)
+// warnHTTP logs an HTTP request on this port, at most once a minute.
+func (s *Server) warnHTTP(client net.Addr) {
+	if minute := time.Now().Unix() / 60; s.httpWarnedAt.Swap(minute) != minute {
+		s.config.Log.Warn("closed a connection that sent HTTP to the Redis port; possible cross-site attack", "client", client)
 	}
 }
 
-func (s *Server) leave(c *conn) {
+func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c.id)
 	s.mu.Unlock()
 	_ = c.net.Close()
 }
 
-// Stop lets commands under way end and closes every connection. It returns when
+// Stop lets commands in flight end and closes every connection. It returns when
 // all are closed or ctx ends; then it cuts those that are left.
 func (s *Server) Stop(ctx context.Context) {
 	s.stopping.Store(true)

@@ -37,7 +37,7 @@ func sessionCommands() []command {
 		},
 		{
 			name: "reset", arity: 1, flags: handshake, categories: "connection",
-			group: "connection", since: "6.2.0", complexity: "O(1)", summary: "Make the connection as it was when it began", alone: runReset, immediate: true,
+			group: "connection", since: "6.2.0", complexity: "O(1)", summary: "Reset the connection", alone: runReset, immediate: true,
 		},
 		clientCommand(),
 	}
@@ -55,8 +55,8 @@ func clientCommand() command {
 		}
 		return c
 	}
-	list := sub("list", -2, admin, "2.4.0", "Tell of all connections to this router", runClientList)
-	info := sub("info", 2, plain, "6.2.0", "Tell of this connection", runClientInfo)
+	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
+	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
 	list.tips, info.tips = "nondeterministic_output", "nondeterministic_output"
 	list.complexity = "O(N) where N is the number of connections"
 	return command{
@@ -66,12 +66,12 @@ func clientCommand() command {
 			sub("id", 2, plain, "5.0.0", "Get the number of this connection", runClientID),
 			sub("getname", 2, plain, "2.6.9", "Get the name of this connection", runClientGetName),
 			sub("setname", 3, plain, "2.6.9", "Name this connection", runClientSetName),
-			sub("setinfo", 4, plain, "7.2.0", "Tell which library the client uses", runClientSetInfo),
+			sub("setinfo", 4, plain, "7.2.0", "Set the client's library name or version", runClientSetInfo),
 			list, info,
-			sub("help", 2, "loading stale", "5.0.0", "Tell of the subcommands", help("CLIENT",
+			sub("help", 2, "loading stale", "5.0.0", "List the subcommands", help("CLIENT",
 				"GETNAME", "Get the name of this connection.", "ID", "Get the number of this connection.",
-				"INFO", "Tell of this connection.", "LIST [TYPE NORMAL | ID <id> [<id> ...]]", "Tell of the connections to this router.",
-				"SETINFO <LIB-NAME | LIB-VER> <value>", "Tell which library the client uses.", "SETNAME <name>", "Name this connection.")),
+				"INFO", "Describe this connection.", "LIST [TYPE NORMAL | ID <id> [<id> ...]]", "List the connections to this router.",
+				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.")),
 		},
 	}
 }
@@ -109,7 +109,7 @@ func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
 
 func runReset(c *conn, w *writer, _ [][]byte) {
 	w.proto, c.tx = 2, txNone
-	c.learn(func(a *about) { a.proto, a.name = 2, "" })
+	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	w.simple("RESET")
 }
 
@@ -127,13 +127,13 @@ func runHello(c *conn, w *writer, args [][]byte) {
 		}
 		proto = int(n)
 	}
-	name, trouble := parseHello(args)
-	if trouble != "" {
-		w.fail(trouble)
+	name, errText := parseHello(args)
+	if errText != "" {
+		w.fail(errText)
 		return
 	}
 	w.proto = proto
-	c.learn(func(a *about) {
+	c.updateInfo(func(a *clientInfo) {
 		a.proto = proto
 		if name != nil {
 			a.name = string(name)
@@ -157,7 +157,7 @@ func runHello(c *conn, w *writer, args [][]byte) {
 }
 
 // parseHello reads AUTH and SETNAME.
-func parseHello(args [][]byte) (name []byte, trouble string) {
+func parseHello(args [][]byte) (name []byte, errText string) {
 	for i := 2; i < len(args); i++ {
 		left := len(args) - 1 - i
 		switch option := lower(args[i]); {
@@ -216,7 +216,7 @@ func runSelect(_ *conn, w *writer, args [][]byte) {
 func runClientID(c *conn, w *writer, _ [][]byte) { w.int(c.id) }
 
 func runClientGetName(c *conn, w *writer, _ [][]byte) {
-	if name := c.tell().name; name != "" {
+	if name := c.getInfo().name; name != "" {
 		w.text(name)
 		return
 	}
@@ -237,7 +237,7 @@ func runClientSetName(c *conn, w *writer, args [][]byte) {
 		w.fail(errBadName)
 		return
 	}
-	c.learn(func(a *about) { a.name = string(args[2]) })
+	c.updateInfo(func(a *clientInfo) { a.name = string(args[2]) })
 	w.ok()
 }
 
@@ -249,7 +249,7 @@ func runClientSetInfo(c *conn, w *writer, args [][]byte) {
 	case !isName(args[3]):
 		w.fail("ERR " + attribute + " cannot contain spaces, newlines or special characters.")
 	default:
-		c.learn(func(a *about) {
+		c.updateInfo(func(a *clientInfo) {
 			if attribute == "lib-name" {
 				a.libName = value
 				return
@@ -263,9 +263,9 @@ func runClientSetInfo(c *conn, w *writer, args [][]byte) {
 func runClientInfo(c *conn, w *writer, _ [][]byte) { w.verbatim(c.describe() + "\n") }
 
 func runClientList(c *conn, w *writer, args [][]byte) {
-	keep, trouble := parseClientList(args[2:])
-	if trouble != "" {
-		w.fail(trouble)
+	keep, errText := parseClientList(args[2:])
+	if errText != "" {
+		w.fail(errText)
 		return
 	}
 	var b strings.Builder
@@ -277,7 +277,7 @@ func runClientList(c *conn, w *writer, args [][]byte) {
 	w.verbatim(b.String())
 }
 
-func parseClientList(args [][]byte) (keep func(id int64) bool, trouble string) {
+func parseClientList(args [][]byte) (keep func(id int64) bool, errText string) {
 	switch {
 	case len(args) == 0:
 		return func(int64) bool { return true }, ""
@@ -305,13 +305,13 @@ func parseClientList(args [][]byte) (keep func(id int64) bool, trouble string) {
 
 // describe writes a line of CLIENT LIST.
 func (c *conn) describe() string {
-	now, a := time.Now(), c.tell()
+	now, a := time.Now(), c.getInfo()
 	cmd := "NULL"
 	if last := c.last.Load(); last != nil {
 		cmd = last.name
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=N db=0 sub=0 psub=0 multi=-1 cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d",
-		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.born).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
+		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
 		cmd, defaultUser, a.libName, a.libVersion, a.proto)
 }
 

@@ -82,9 +82,9 @@ func TestClientsAreListed(t *testing.T) {
 	}
 }
 
-// TestWhatCommandTellsIsWhatRedisTells compares the part of COMMAND INFO that
+// TestCommandOutputMatchesRedis compares the part of COMMAND INFO that
 // clients use to route and to check.
-func TestWhatCommandTellsIsWhatRedisTells(t *testing.T) {
+func TestCommandOutputMatchesRedis(t *testing.T) {
 	theirs := redis.NewClient(&redis.Options{Addr: redistest.Redis(t), Protocol: 2})
 	defer theirs.Close()
 	_, addr := serve(t, newModel(), nil)
@@ -166,7 +166,7 @@ func TestGoRedisConnectsAndWorks(t *testing.T) {
 }
 
 // A page in somebody's browser can send HTTP requests with any body to any port.
-func TestAPageCannotWriteHere(t *testing.T) {
+func TestCrossSiteHTTPRequestCannotWrite(t *testing.T) {
 	const body = "SET a evil\r\n"
 	for _, request := range []string{
 		"POST / HTTP/1.1\r\nHost: localhost:7401\r\nContent-Type: text/plain\r\n\r\n" + body,

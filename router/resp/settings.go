@@ -13,7 +13,7 @@ func configCommand() command {
 		name: "config", arity: -2, group: "server", since: "2.0.0", complexity: "Depends on subcommand.", summary: "Commands about settings",
 		subs: []command{
 			sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet),
-			sub("help", 2, "loading stale", "", "5.0.0", "Tell of the subcommands",
+			sub("help", 2, "loading stale", "", "5.0.0", "List the subcommands",
 				help("CONFIG", "GET <pattern>", "Return settings that match the glob-like <pattern> and their values.")),
 		},
 	}

@@ -7,16 +7,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Store is what stands behind the protocol: the router's flights and scans.
+// Store is this package's interface to the router.
 type Store interface {
-	// Start carries a request out and hands the answer to land, exactly once,
-	// perhaps before it returns. land does not wait. Nobody changes r any more.
-	Start(ctx context.Context, r *kvpb.Request, land func(*kvpb.Response))
+	// Start executes r and calls respond exactly once, possibly before returning. respond must not
+	// block, and r must not be modified afterwards.
+	Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response))
 	// Scan yields records in key order until yield says that it has enough.
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// Ready reports whether the router has routes. It is called for every command.
+	// Ready reports whether the router has routes. It is called forevery command.
 	Ready() bool
 	// Status is what INFO and WAIT tell.
 	Status() Status

@@ -49,7 +49,7 @@ func stringCommands() []command {
 		{
 			name: "mset", arity: -3, flags: "write denyoom", keys: keyPairs, categories: "string",
 			tips: "request_policy:multi_shard response_policy:all_succeeded", group: "string", since: "1.0.1",
-			complexity: "O(N) where N is the number of keys", summary: "Set the values of several keys, each by itself", plan: planMSet,
+			complexity: "O(N) where N is the number of keys", summary: "Set the values of several keys, not atomically", plan: planMSet,
 		},
 		{
 			name: "msetnx", arity: -3, flags: "write denyoom", keys: keyPairs, categories: "string",
@@ -110,9 +110,9 @@ func (w *writer) record(r *kvpb.Record) {
 }
 
 func planSet(p *planner, args [][]byte) reply {
-	o, trouble := parseSet(p.name, args[3:])
-	if trouble != "" {
-		return fails(trouble)
+	o, errText := parseSet(p.name, args[3:])
+	if errText != "" {
+		return fails(errText)
 	}
 	p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], Condition: o.condition, ReturnPrevious: o.get, Expiry: o.expiry})
 	if o.get {
@@ -158,9 +158,9 @@ func planSetNX(p *planner, args [][]byte) reply {
 
 func planSetEx(unit int64) func(*planner, [][]byte) reply {
 	return func(p *planner, args [][]byte) reply {
-		expiry, trouble := parseTTL(p.name, args[2], unit)
-		if trouble != "" {
-			return fails(trouble)
+		expiry, errText := parseTTL(p.name, args[2], unit)
+		if errText != "" {
+			return fails(errText)
 		}
 		p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[3], Expiry: expiry})
 		return replyApplied
@@ -178,10 +178,10 @@ func planGetDel(p *planner, args [][]byte) reply {
 }
 
 func planGetEx(p *planner, args [][]byte) reply {
-	o, trouble := parseGetEx(p.name, args[2:])
+	o, errText := parseGetEx(p.name, args[2:])
 	switch {
-	case trouble != "":
-		return fails(trouble)
+	case errText != "":
+		return fails(errText)
 	case o.badExpiry != "":
 		p.head(args[1])
 		return func(w *writer, answers []*kvpb.Response) {
@@ -278,8 +278,8 @@ func (p *planner) putAllIfNone(pairs [][2][]byte) {
 	for _, a := range p.asked {
 		b.Writes = append(b.Writes, write.ToBatch(a.request))
 	}
-	p.forget()
-	p.asked = append(p.asked, ask{
+	p.reset()
+	p.asked = append(p.asked, keyRequest{
 		request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, key: pairs[0][0], write: true, former: true,
 	})
 }

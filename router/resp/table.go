@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// command is one row of the table. What clients are told by COMMAND is here as
-// well, so that it cannot differ from what is served.
+// command is one row of the command table. COMMAND reads the same rows, so its output matches
+// what is served.
 type command struct {
 	name  string // lower case; "client|id" for a subcommand
 	arity int    // with the name; negative means at least so many
@@ -21,8 +21,8 @@ type command struct {
 	summary    string
 	subs       []command // if it has subcommands
 
-	// One of these carries it out. plan turns it into requests, local answers
-	// when its turn comes, alone runs when everything before it was answered.
+	// One of these is set. plan produces requests, local replies in pipeline order, and alone runs
+	// after all earlier commands were answered.
 	plan  func(p *planner, args [][]byte) reply
 	local func(c *conn, w *writer, args [][]byte)
 	alone func(c *conn, w *writer, args [][]byte)
@@ -63,9 +63,8 @@ func newTable() table {
 	return t
 }
 
-// find looks a command up and checks how many arguments it has. trouble is what
-// to answer if it cannot be carried out.
-func (t table) find(args [][]byte) (cmd *command, trouble string) {
+// find looks up a command and checks its arity. errText is the error reply, if any.
+func (t table) find(args [][]byte) (cmd *command, errText string) {
 	cmd = t.lookup(args[0])
 	if cmd == nil {
 		return nil, unknownCommand(args)

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// walkCommands are those that look at more keys than they name.
+// walkCommands operate on the whole keyspace.
 func walkCommands() []command {
 	return []command{
 		{
@@ -43,18 +43,17 @@ func walkCommands() []command {
 	}
 }
 
-// runFlush removes every key in bounded steps. It is not one point in time:
-// what others write meanwhile may stay.
+// runFlush deletes all keys in steps. It is not atomic: concurrent writes may survive.
 func runFlush(c *conn, w *writer, args [][]byte) {
 	if len(args) > 2 || len(args) == 2 && lower(args[1]) != "async" && lower(args[1]) != "sync" {
 		w.fail(errSyntax)
 		return
 	}
 	if !c.server.config.AllowFlush {
-		w.fail("ERR this router removes no whole stores: start one with --redis-allow-flush to allow FLUSHALL and FLUSHDB")
+		w.fail("ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB")
 		return
 	}
-	c.server.config.Log.Warn("a Redis client removes every key", "client", c.net.RemoteAddr())
+	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
 	if err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{}); err != nil {
 		w.fail(textOfError(err))
 		return
@@ -63,16 +62,14 @@ func runFlush(c *conn, w *writer, args [][]byte) {
 }
 
 const (
-	// RANDOMKEY looks at so many keys beside a random point, and goes on to the
-	// next so many with a chance of one half, so often at most.
+	// RANDOMKEY reads a page of keys at a random point, then moves to the next page with
+	// probability 1/2, a bounded number of times.
 	randomPage  = 64
 	randomPages = 16
 )
 
-// runRandomKey draws a point between the first key and the last, evenly by
-// their first differing bytes, and a direction, and takes one of the keys that
-// follow there. Keys beside a wide gap come more often than those that stand
-// close together.
+// runRandomKey picks a random point between the first and last key and a direction, and
+// returns a nearby key. It is not uniform: keys next to a wide gap are more likely.
 func runRandomKey(c *conn, w *writer, _ [][]byte) {
 	first, err := c.oneKey(&kvpb.ScanRequest{})
 	if err != nil || first == nil {
@@ -86,7 +83,7 @@ func runRandomKey(c *conn, w *writer, _ [][]byte) {
 	}
 	picked, err := c.beside(between(first, last), rand.N(2) == 0)
 	if picked == nil {
-		picked = first // all that stood there is gone
+		picked = first // those keys were deleted meanwhile
 	}
 	w.keyOr(picked, err)
 }

@@ -15,7 +15,7 @@ type writer struct {
 	flush  func() // sends what has been gathered
 }
 
-// spill sends what has been gathered if it is much.
+// spill flushes the buffer if it is large.
 func (w *writer) spill() {
 	if len(w.buf) >= maxReplyBytes {
 		w.flush()

@@ -17,16 +17,16 @@ type batchAnswer struct {
 	Applied bool  `json:"applied"`
 	Answers []any `json:"answers"`
 
-	bytes int64 // of what was read, as JSON about
+	bytes int64 // approximate JSON size of the values read
 }
 
 // found is the answer to a get of a batch.
 type found struct {
-	Found       bool    `json:"found"`
-	Value       *string `json:"value,omitempty"`
-	ValueBase64 []byte  `json:"value_base64,omitempty"`
-	Version     number  `json:"version,omitempty"`
-	Expires     moment  `json:"expires,omitempty"`
+	Found       bool      `json:"found"`
+	Value       *string   `json:"value,omitempty"`
+	ValueBase64 []byte    `json:"value_base64,omitempty"`
+	Version     number    `json:"version,omitempty"`
+	Expires     timestamp `json:"expires,omitempty"`
 }
 
 // maxOperations bounds a batch.
@@ -51,22 +51,22 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 		refuse(w, d)
 		return
 	}
-	// The time is for carrying it out: a slow line has had its own to send it.
+	// The timeout starts here, so a slow upload does not use it up.
 	q := queryOf(r)
-	ctx, cancel := q.within(r, h.config.DefaultTimeout)
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
 		refuse(w, d)
 		return
 	}
-	answer, err := b.carryOut(ctx, h.config.KV)
+	answer, err := b.execute(ctx, h.config.KV)
 	if err != nil {
 		refuse(w, detailOf(err))
 		return
 	}
-	taken, d := h.hold(answer.bytes)
+	taken, d := h.reserve(answer.bytes)
 	if d != nil {
-		b.withhold(&answer, d) // what was written is told all the same
+		b.withhold(&answer, d) // still report the writes
 	} else {
 		defer taken()
 	}
@@ -155,9 +155,8 @@ func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// carryOut writes and then reads. It fails as a whole only where nothing was
-// written.
-func (b *batch) carryOut(ctx context.Context, kv KV) (batchAnswer, error) {
+// execute runs the writes, then the reads. It returns an error only if nothing was written.
+func (b *batch) execute(ctx context.Context, kv KV) (batchAnswer, error) {
 	all := batchAnswer{Applied: true, Answers: make([]any, b.size)}
 	if len(b.writes) > 0 {
 		wrote, err := kv.BatchWrite(ctx, &kvpb.BatchWriteRequest{Writes: b.writes, Atomic: b.atomic})
@@ -207,7 +206,7 @@ func readOf(a *kvpb.BatchGetAnswer) any {
 		return failed{failureOf(d)}
 	}
 	v := a.GetValue()
-	got := found{Found: v.GetFound(), Version: number(v.GetVersion()), Expires: moment(v.GetExpiryMs())}
+	got := found{Found: v.GetFound(), Version: number(v.GetVersion()), Expires: timestamp(v.GetExpiryMs())}
 	if got.Found {
 		got.Value, got.ValueBase64 = split(v.Value)
 	}

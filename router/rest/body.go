@@ -10,27 +10,25 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// partBytes is how much of a body is waited for at once: a client that does not
-// send so much within the patience of the door is left.
+// partBytes is how much of a body a client must send within each BodyPatience.
 const partBytes = 64 << 10
 
-// body reads a body of at most limit bytes. Memory is taken as bytes arrive, from
-// what there is for all requests together, so one that is announced and not sent
-// keeps out nobody. release gives the room back.
+// body reads at most limit bytes. It charges the shared budget as bytes arrive, so a body that
+// is announced but not sent blocks no other request. release returns the charge.
 func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), d *kvpb.ErrorDetail) {
 	if r.Body == http.NoBody {
-		// Nothing is waited for. net/http listens already for the client to leave, and
-		// would take the end of its patience for that: the request would be given up.
+		// Set no read deadline: net/http is already reading to detect a disconnect, and would cancel
+		// the request on a timeout.
 		return nil, func() {}, nil
 	}
 	if r.ContentLength > limit {
 		return nil, nil, tooLarge("the %s has %d bytes, at most %d are allowed", what, r.ContentLength, limit)
 	}
-	b := &arriving{
+	b := &bodyReader{
 		handler: h, control: http.NewResponseController(w), from: http.MaxBytesReader(w, r.Body, limit),
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),
 	}
-	// Refuse what has no chance before its client sends it in vain.
+	// Reject a body that cannot fit before the client sends it.
 	if int64(budget.Cost(int(r.ContentLength))) > h.budget.Max-h.budget.Used() {
 		return nil, nil, h.full()
 	}
@@ -41,18 +39,18 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 	return b.buf, b.release, nil
 }
 
-// arriving is a body that is being read.
-type arriving struct {
+// bodyReader reads one request body.
+type bodyReader struct {
 	handler   *handler
 	control   *http.ResponseController
 	from      io.Reader
 	announced int64     // -1: it comes in chunks
-	until     time.Time // when all of it must be here
+	until     time.Time // deadline for the whole body
 
 	buf []byte // counted by its capacity
 }
 
-func (b *arriving) readAll(what string, limit int64) *kvpb.ErrorDetail {
+func (b *bodyReader) readAll(what string, limit int64) *kvpb.ErrorDetail {
 	for {
 		if d := b.grow(); d != nil {
 			return d
@@ -70,15 +68,14 @@ func (b *arriving) readAll(what string, limit int64) *kvpb.ErrorDetail {
 	}
 }
 
-// grow makes room for a part, or for what is announced if that is less: twice as
-// much as there is.
-func (b *arriving) grow() *kvpb.ErrorDetail {
+// grow doubles the buffer, up to the announced length.
+func (b *bodyReader) grow() *kvpb.ErrorDetail {
 	if len(b.buf) < cap(b.buf) {
 		return nil
 	}
 	next := max(partBytes, 2*cap(b.buf))
 	if b.announced >= 0 {
-		next = min(next, int(b.announced)+1) // and the end, which is a read too
+		next = min(next, int(b.announced)+1) // one more byte to read EOF
 	}
 	if next = max(next, cap(b.buf)+1); !b.handler.budget.TryGrow(cap(b.buf), next) {
 		return b.handler.full()
@@ -89,8 +86,8 @@ func (b *arriving) grow() *kvpb.ErrorDetail {
 	return nil
 }
 
-// part reads until there is a part more, or no room, or the end.
-func (b *arriving) part() error {
+// part reads until partBytes have arrived, the buffer is full or the body ends.
+func (b *bodyReader) part() error {
 	at := time.Now().Add(b.handler.config.BodyPatience)
 	if at.After(b.until) {
 		at = b.until
@@ -108,7 +105,7 @@ func (b *arriving) part() error {
 	return nil
 }
 
-func (b *arriving) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
+func (b *bodyReader) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
 
 // maxLingerBytes bounds what is discarded of a body: several times the largest
 // that is accepted.
@@ -147,8 +144,8 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hold takes room for bytes that are here, or will be.
-func (h *handler) hold(bytes int64) (release func(), d *kvpb.ErrorDetail) {
+// reserve charges bytes to the shared budget.
+func (h *handler) reserve(bytes int64) (release func(), d *kvpb.ErrorDetail) {
 	n := budget.Cost(int(bytes))
 	if !h.budget.TryAcquire(n) {
 		return nil, h.full()
@@ -157,7 +154,7 @@ func (h *handler) hold(bytes int64) (release func(), d *kvpb.ErrorDetail) {
 }
 
 func (h *handler) full() *kvpb.ErrorDetail {
-	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "the bodies and values of the requests under way take %d MiB, this router's maximum: send less at once", h.config.MaxBodyBytes>>20)
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "the bodies and values of the requests in flight take %d MiB, this router's maximum: send less at once", h.config.MaxBodyBytes>>20)
 	d.RetryAfterMs = 100
 	return d
 }

@@ -12,8 +12,8 @@ import (
 // a key ever share one.
 func etag(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 10)) }
 
-// show tells the version that an answer is about.
-func show(w http.ResponseWriter, version uint64) {
+// setVersion puts the version into the response headers.
+func setVersion(w http.ResponseWriter, version uint64) {
 	if version != 0 {
 		w.Header().Set("ETag", etag(version))
 		w.Header().Set("X-Miruvor-Version", strconv.FormatUint(version, 10))

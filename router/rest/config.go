@@ -13,19 +13,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// KV is the router as this door needs it. Every failure is an error, or an
-// answer, with a kvpb.ErrorDetail in it.
+// KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
 type KV interface {
 	// Do carries one get, put, delete or increment out.
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
 	BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error)
 	BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error)
-	// Records hands the records of a scan to send, as they come. What send
-	// returns ends it.
+	// Records streams the records of a scan to send. An error from send ends the scan.
 	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 }
 
-// Config says what the door serves and within which bounds.
+// Config configures a Server.
 type Config struct {
 	// KV carries the requests out. Required.
 	KV KV
@@ -34,13 +32,11 @@ type Config struct {
 	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may
 	// take as long as its client goes on reading.
 	DefaultTimeout time.Duration
-	// HeaderTimeout bounds how long a client may take over the head of its
-	// request: 5 s; ReadTimeout over all of it: 1 min; WriteTimeout over taking
-	// an answer, or the next part of a scan: 30 s; IdleTimeout between two
-	// requests: 2 min.
+	// HeaderTimeout bounds reading the headers (5 s), ReadTimeout the whole request (1 min),
+	// WriteTimeout sending a response or a part of a scan (30 s), and IdleTimeout the time between
+	// requests (2 min).
 	HeaderTimeout, ReadTimeout, WriteTimeout, IdleTimeout time.Duration
-	// BodyPatience bounds how long a client may take over the next 64 KiB of a
-	// body: 5 s.
+	// BodyPatience bounds the wait for the next 64 KiB of a body: 5 s.
 	BodyPatience time.Duration
 	// MaxClients bounds the connections: 10,000. A further one is answered BUSY
 	// and closed.
@@ -53,13 +49,12 @@ type Config struct {
 	// MaxBatchBytes bounds the body of a batch: 12 MiB, so that 8 MiB of values
 	// fit in base64.
 	MaxBatchBytes int64
-	// MaxBodyBytes bounds the bodies of all requests under way, and the values
-	// that clients have not taken yet: 256 MiB. One that does not fit is answered
-	// BUSY.
+	// MaxBodyBytes bounds all request bodies and unsent values together: 256 MiB. Beyond it
+	// requests fail with BUSY.
 	MaxBodyBytes int64
-	// Metrics counts requests and connections; nil: nobody does.
+	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer
-	// Log hears of failing connections; nil: nobody does.
+	// Log receives connection errors. It may be nil.
 	Log *slog.Logger
 }
 
@@ -93,7 +88,7 @@ func fill[N int | int64 | time.Duration](field *N, otherwise N) {
 func (c Config) validate() error {
 	switch {
 	case c.KV == nil:
-		return errors.New("rest: nobody carries requests out")
+		return errors.New("rest: Config.KV is required")
 	case c.MaxBodyBytes < max(c.MaxValueBytes, c.MaxBatchBytes):
 		return errors.New("rest: the bodies of all requests must have room for one")
 	case c.MaxClients < 1:

@@ -19,7 +19,7 @@ import (
 const oneWrite = `{"operations":[{"op":"put","key":"k","value":"v"}]}`
 
 // everyRoute lists the routes with k for each wildcard.
-func (h *house) everyRoute() []route {
+func (h *fixture) everyRoute() []route {
 	served := h.server.http.Handler.(*handler)
 	all := append(served.routes(), served.originalRoutes()...)
 	for i := range all {
@@ -84,7 +84,7 @@ func TestNoRouteIgnoresACondition(t *testing.T) {
 	h.do("DELETE", "/v1/kv/k", `{}`).says(t, `{"applied":true,"existed":true}`)
 }
 
-// house.do checks Cache-Control, here and in all other tests.
+// fixture.do checks Cache-Control, here and in all other tests.
 func TestEveryResponseStatesItsCacheability(t *testing.T) {
 	h := open(t, Config{})
 	for _, r := range append(h.everyRoute(), route{method: "GET", pattern: "/nowhere"}, route{method: "PATCH", pattern: "/v1/scan"}) {

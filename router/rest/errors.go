@@ -33,8 +33,7 @@ func failureOf(d *kvpb.ErrorDetail) failure {
 	}
 }
 
-// detailOf finds what an error says. One that says nothing leaves open what the
-// call did.
+// detailOf extracts an error's detail. Without one, the outcome is unknown.
 func detailOf(err error) *kvpb.ErrorDetail {
 	if d := kvpb.DetailOf(err); d != nil {
 		return d
@@ -60,8 +59,7 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	_, _ = body.WriteTo(w) // fails only with the connection
 }
 
-// reply answers with JSON. It fails only with the connection, and then there is
-// nobody to tell.
+// reply writes a JSON response. It ignores errors, which mean that the client is gone.
 func reply(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

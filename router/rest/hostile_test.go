@@ -16,7 +16,7 @@ import (
 )
 
 // dial opens a connection and says something.
-func dial(t *testing.T, h *house, says string) net.Conn {
+func dial(t *testing.T, h *fixture, says string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", h.server.Addr())
 	if err != nil {
@@ -29,11 +29,11 @@ func dial(t *testing.T, h *house, says string) net.Conn {
 	return c
 }
 
-func (h *house) connections() float64 {
+func (h *fixture) connections() float64 {
 	return testutil.ToFloat64(h.server.http.Handler.(*handler).meter.connections)
 }
 
-func TestOneClientTooManyIsToldSo(t *testing.T) {
+func TestExcessClientIsRejected(t *testing.T) {
 	h := open(t, Config{MaxClients: 2})
 	first := dial(t, h, "")
 	dial(t, h, "")
@@ -51,7 +51,7 @@ func TestOneClientTooManyIsToldSo(t *testing.T) {
 	h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusOK)
 }
 
-// What is announced and not sent keeps nobody out.
+// A body that is announced but not sent blocks no other request.
 func TestABodyTakesRoomAsItArrives(t *testing.T) {
 	h := open(t, Config{MaxValueBytes: 1 << 20, MaxBatchBytes: 1 << 20, MaxBodyBytes: 2 << 20, BodyPatience: time.Minute})
 	for range 10 {
@@ -66,8 +66,8 @@ func TestABodyTakesRoomAsItArrives(t *testing.T) {
 	}
 }
 
-// A body that stands still is given up, and so is one that only just moves.
-func TestABodyMustGoOn(t *testing.T) {
+// A stalled or very slow body times out.
+func TestStalledBodyTimesOut(t *testing.T) {
 	h := open(t, Config{BodyPatience: 100 * time.Millisecond})
 	const head = "PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\r\n"
 	if got := raw(t, h, head+strings.Repeat("v", 200<<10)); !strings.Contains(got, "did not arrive whole") {
@@ -111,7 +111,7 @@ func TestARequestOutlivesItsTimeToArrive(t *testing.T) {
 	}
 }
 
-// Nothing is waited for behind an empty value, so nobody loses patience with it.
+// An empty body sets no read deadline.
 func TestAnEmptyValueIsNotGivenUp(t *testing.T) {
 	const patience = 50 * time.Millisecond
 	h := open(t, Config{BodyPatience: patience})
@@ -126,7 +126,7 @@ func TestAnEmptyValueIsNotGivenUp(t *testing.T) {
 
 // Clients that do not read large values hold a bounded part of the memory, and
 // small values are served beside them.
-func TestValuesThatNobodyTakesAreBounded(t *testing.T) {
+func TestUnreadValuesAreBounded(t *testing.T) {
 	const large = 12 << 20 // more than the buffers of the kernel take
 	h := open(t, Config{MaxBodyBytes: 4 * large})
 	h.rows["large"] = &kvpb.Record{Value: make([]byte, large), Version: 1}
@@ -154,8 +154,7 @@ func TestValuesThatNobodyTakesAreBounded(t *testing.T) {
 		`{"applied":false,"previous":{"key":"","value_omitted":true,"version":"1"}}`)
 }
 
-// A client that closes its connection behind the request, and whose body nobody
-// reads, hears why.
+// A client that asks to close the connection gets the error even if its body is not read.
 func TestARefusalArrivesThoughTheBodyIsOnItsWay(t *testing.T) {
 	h := open(t, Config{MaxBatchBytes: 100 << 10})
 	for _, size := range []int{100<<10 + 1, 4 << 20} {

@@ -18,24 +18,24 @@ type absent struct {
 // written is the body of a put, a delete or an increment, also of one whose
 // condition did not hold: then nothing changed, and Previous says what is there.
 type written struct {
-	Applied  bool    `json:"applied"`
-	Version  number  `json:"version,omitempty"`
-	Existed  *bool   `json:"existed,omitempty"` // of a delete
-	Expires  moment  `json:"expires,omitempty"`
-	Previous *record `json:"previous,omitempty"`
+	Applied  bool      `json:"applied"`
+	Version  number    `json:"version,omitempty"`
+	Existed  *bool     `json:"existed,omitempty"` // of a delete
+	Expires  timestamp `json:"expires,omitempty"`
+	Previous *record   `json:"previous,omitempty"`
 }
 
 // incremented is the body of an increment. The value is text, as a get shows it.
 type incremented struct {
-	Value   string `json:"value"`
-	Version number `json:"version"`
-	Expires moment `json:"expires,omitempty"`
+	Value   string    `json:"value"`
+	Version number    `json:"version"`
+	Expires timestamp `json:"expires,omitempty"`
 }
 
 func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
 	get := &kvpb.GetRequest{Key: []byte(r.PathValue("key")), Stale: q.stale()}
-	ctx, cancel := q.within(r, h.config.DefaultTimeout)
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
 		refuse(w, d)
@@ -55,21 +55,21 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusNotFound, absent{})
 		return
 	}
-	release, d := h.hold(int64(len(got.Value)))
+	release, d := h.reserve(int64(len(got.Value)))
 	if d != nil {
 		refuse(w, d)
 		return
 	}
 	defer release()
-	show(w, got.Version)
+	setVersion(w, got.Version)
 	if got.ExpiryMs > 0 {
-		w.Header().Set("X-Miruvor-Expires", moment(got.ExpiryMs).String())
+		w.Header().Set("X-Miruvor-Expires", timestamp(got.ExpiryMs).String())
 		w.Header().Set("X-Miruvor-TTL", (time.Duration(got.TtlMs) * time.Millisecond).String())
 	}
-	// Values are anybody's bytes: a browser must not run them.
+	// Values are untrusted: a browser must not execute them.
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Cache-Control", "no-cache") // may be kept, and must be asked about each time
-	// It answers conditions and ranges as HTTP wants them.
+	w.Header().Set("Cache-Control", "no-cache") // cacheable, but always revalidated
+	// ServeContent handles conditional and range requests.
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(got.Value))
 }
 
@@ -92,7 +92,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
-	if d := h.noBody(w, r); d != nil {
+	if d := h.rejectBody(w, r); d != nil {
 		refuse(w, d)
 		return
 	}
@@ -107,9 +107,9 @@ func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
 	h.do(w, r, q, &kvpb.Request{Call: &kvpb.Request_Delete{Delete: del}})
 }
 
-// noBody refuses a delete with a body, which may hold a condition that would be
-// ignored. JSON clients send {} or null for no body.
-func (h *handler) noBody(w http.ResponseWriter, r *http.Request) *kvpb.ErrorDetail {
+// rejectBody refuses a delete with a body, which may hold a condition that would be ignored.
+// JSON clients send {} or null for no body.
+func (h *handler) rejectBody(w http.ResponseWriter, r *http.Request) *kvpb.ErrorDetail {
 	if body, release, d := h.body(w, r, budget.FreeBytes, "body"); d == nil {
 		defer release()
 		if oneOf(string(bytes.TrimSpace(body)), "", "{}", "null") {
@@ -136,7 +136,7 @@ func (h *handler) increment(w http.ResponseWriter, r *http.Request) {
 
 // do carries a write out and answers it.
 func (h *handler) do(w http.ResponseWriter, r *http.Request, q *query, request *kvpb.Request) {
-	ctx, cancel := q.within(r, h.config.DefaultTimeout)
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
 		refuse(w, d)
@@ -147,9 +147,9 @@ func (h *handler) do(w http.ResponseWriter, r *http.Request, q *query, request *
 		refuse(w, detailOf(err))
 		return
 	}
-	defer h.holdFormer(answer)()
+	defer h.reservePrevious(answer)()
 	body, version, applied := resultOf(answer)
-	show(w, version)
+	setVersion(w, version)
 	status := http.StatusOK
 	if !applied {
 		status = http.StatusPreconditionFailed
@@ -157,9 +157,9 @@ func (h *handler) do(w http.ResponseWriter, r *http.Request, q *query, request *
 	reply(w, status, body)
 }
 
-// holdFormer takes room for the former value that an answer to a write shows, or
-// leaves it out: the write has been done, and is told all the same.
-func (h *handler) holdFormer(r answered) (release func()) {
+// reservePrevious charges a write's previous value to the budget, or omits the value. The
+// write is done, so the response must not fail.
+func (h *handler) reservePrevious(r answered) (release func()) {
 	former := r.GetPut().GetPrevious()
 	if del := r.GetDelete(); del != nil {
 		former = del.Previous
@@ -167,7 +167,7 @@ func (h *handler) holdFormer(r answered) (release func()) {
 	if inc := r.GetIncrement(); inc != nil {
 		former = inc.Previous
 	}
-	release, d := h.hold(int64(2 * len(former.GetValue()))) // as JSON about
+	release, d := h.reserve(int64(2 * len(former.GetValue()))) // approximate JSON size
 	if d != nil {
 		former.Value, former.ValueOmitted = nil, true
 		return func() {}
@@ -181,7 +181,7 @@ func resultOf(r answered) (body any, version uint64, applied bool) {
 	switch {
 	case r.GetPut() != nil:
 		put := r.GetPut()
-		body := written{Applied: put.Applied, Version: number(put.Version), Expires: moment(put.ExpiryMs), Previous: recordOf(put.Previous, false)}
+		body := written{Applied: put.Applied, Version: number(put.Version), Expires: timestamp(put.ExpiryMs), Previous: recordOf(put.Previous, false)}
 		return body, present(put.Applied, put.Version, put.Previous), put.Applied
 	case r.GetDelete() != nil:
 		del := r.GetDelete()
@@ -192,7 +192,7 @@ func resultOf(r answered) (body any, version uint64, applied bool) {
 	if !inc.GetApplied() {
 		return written{Previous: recordOf(inc.GetPrevious(), false)}, inc.GetPrevious().GetVersion(), false
 	}
-	body = incremented{Value: strconv.FormatInt(inc.Value, 10), Version: number(inc.Version), Expires: moment(inc.ExpiryMs)}
+	body = incremented{Value: strconv.FormatInt(inc.Value, 10), Version: number(inc.Version), Expires: timestamp(inc.ExpiryMs)}
 	return body, inc.Version, true
 }
 

@@ -148,7 +148,7 @@ func TestIncrement(t *testing.T) {
 	}
 }
 
-// A parameter that nobody reads is not passed over: it may be a ttl misspelt.
+// An unknown parameter may be a misspelled ttl.
 func TestUnknownParametersAreRefused(t *testing.T) {
 	h := open(t, Config{})
 	for _, c := range []string{

@@ -11,8 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 )
 
-// meter counts what the door does. What requests cost is counted by the router
-// for all doors.
+// meter holds the HTTP metrics. The router measures latency for all protocols.
 type meter struct {
 	requests    *prometheus.CounterVec
 	connections prometheus.Gauge
@@ -34,7 +33,7 @@ func newMeter(r prometheus.Registerer) *meter {
 // watch counts the connections that were turned away.
 func (m *meter) watch(r prometheus.Registerer, c *listen.Crowd) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "miruvor_router_http_connections_turned_away_total", Help: "HTTP connections that were one too many.",
+		Name: "miruvor_router_http_connections_turned_away_total", Help: "HTTP connections rejected at --http-max-clients.",
 	}, func() float64 { return float64(c.TurnedAway()) }))
 }
 
@@ -42,9 +41,9 @@ func (m *meter) watch(r prometheus.Registerer, c *listen.Crowd) {
 func (m *meter) count(r route, timeout time.Duration) http.Handler {
 	name := r.method + " " + r.pattern
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		a := &answer{ResponseWriter: w, timeout: timeout}
-		// It begins with the answer. HTTP/2 would end a request when it has passed,
-		// though nobody has anything to take yet.
+		a := &responseWriter{ResponseWriter: w, timeout: timeout}
+		// The write deadline starts with the response. Otherwise HTTP/2 would abort a long request
+		// before there is anything to send.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		r.serve(a, request)
 		m.requests.WithLabelValues(name, strconv.Itoa(max(a.status, http.StatusOK))).Inc()
@@ -61,36 +60,36 @@ func (m *meter) connection(_ net.Conn, state http.ConnState) {
 	}
 }
 
-// answer remembers its status, and gives the client a fresh time to take it:
-// the request may have taken long.
-type answer struct {
+// responseWriter records the status and restarts the write deadline, because the request may
+// have taken long.
+type responseWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
 	status  int // 0 before it is known
 }
 
 // WriteHeader notes the status on its way.
-func (a *answer) WriteHeader(status int) {
+func (a *responseWriter) WriteHeader(status int) {
 	a.status = status
 	if status >= http.StatusBadRequest {
 		forbidCaching(a) // again: http.ServeContent removes the header from its errors
 	}
-	_ = a.extend() // what cannot be extended is about to fail
+	_ = a.extend() // on error the write fails too
 	a.ResponseWriter.WriteHeader(status)
 }
 
-// Write begins the answer of a route that has nothing to say of its status.
-func (a *answer) Write(b []byte) (int, error) {
+// Write sends the default status if none was set.
+func (a *responseWriter) Write(b []byte) (int, error) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
 	return a.ResponseWriter.Write(b)
 }
 
-// extend gives the client its time from now on.
-func (a *answer) extend() error {
+// extend restarts the write deadline.
+func (a *responseWriter) extend() error {
 	return http.NewResponseController(a.ResponseWriter).SetWriteDeadline(time.Now().Add(a.timeout))
 }
 
 // Unwrap lets http.ResponseController reach the connection.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *responseWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }

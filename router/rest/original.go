@@ -22,7 +22,7 @@ func (h *handler) originalRoutes() []route {
 }
 
 func (h *handler) originalIndex(w http.ResponseWriter, _ *http.Request) {
-	say(w, http.StatusOK, "Miruvor\n\nGET /v1/openapi.json says what is served here.\n")
+	replyText(w, http.StatusOK, "Miruvor\n\nGET /v1/openapi.json says what is served here.\n")
 }
 
 func (h *handler) originalRead(w http.ResponseWriter, r *http.Request) {
@@ -62,7 +62,7 @@ func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb
 		return
 	}
 	q := queryOf(r)
-	ctx, cancel := q.within(r, h.config.DefaultTimeout)
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
 		refuse(w, d)
@@ -73,20 +73,20 @@ func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb
 		refuse(w, detailOf(err))
 		return
 	}
-	release, d := h.hold(int64(2 * len(answer.GetGet().GetValue()))) // here, and as text
+	release, d := h.reserve(int64(2 * len(answer.GetGet().GetValue()))) // here, and as text
 	if d != nil {
 		refuse(w, d)
 		return
 	}
 	defer release()
 	if found, body := read(answer); found {
-		say(w, http.StatusOK, body)
+		replyText(w, http.StatusOK, body)
 		return
 	}
-	say(w, http.StatusNotFound, "not found\n")
+	replyText(w, http.StatusNotFound, "not found\n")
 }
 
-func say(w http.ResponseWriter, status int, body string) {
+func replyText(w http.ResponseWriter, status int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, body) // fails only with the connection

@@ -14,8 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// query reads the parameters of a request. The first thing that is wrong with
-// them is remembered, and asked for once all are read.
+// query parses URL parameters. It keeps the first error, which done returns.
 type query struct {
 	values  url.Values
 	known   []string
@@ -71,12 +70,12 @@ func (q *query) flag(name string) bool {
 	return set
 }
 
-// token takes what a scan gave, in base64 for URLs.
+// token parses a page token in URL-safe base64.
 func (q *query) token(name string) []byte {
 	value, _ := q.read(name)
 	token, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(value, "="))
 	if err != nil {
-		q.fail(invalid("the parameter %s does not parse: give it as the scan before gave it", name))
+		q.fail(invalid("the parameter %s does not parse: pass the previous scan's token unchanged", name))
 	}
 	return token
 }
@@ -126,7 +125,7 @@ func parseDuration(s string) (time.Duration, bool) {
 	return d, err == nil && d > 0
 }
 
-// expiry is nil if the record shall live for ever.
+// expiry is nil if the record shall live forever.
 func (q *query) expiry() *kvpb.Expiry {
 	ttl, keep := q.duration("ttl"), q.flag("keep_ttl")
 	switch {
@@ -156,12 +155,12 @@ func (q *query) stale() *kvpb.Stale {
 
 const maxDuration = time.Duration(1<<63 - 1)
 
-// done says what is wrong, a parameter that nobody reads included: one that is
-// misspelt must not be taken for one that was not given.
+// done returns the first error. Unknown parameters are errors, so that a typo is not silently
+// ignored.
 func (q *query) done() *kvpb.ErrorDetail {
 	for name := range q.values {
 		if !slices.Contains(q.known, name) {
-			q.fail(invalid("nobody here reads the parameter %q; known are %s", name, strings.Join(q.known, ", ")))
+			q.fail(invalid("unknown parameter %q; this route accepts %s", name, strings.Join(q.known, ", ")))
 		}
 	}
 	return q.trouble
@@ -170,8 +169,8 @@ func (q *query) done() *kvpb.ErrorDetail {
 // maxTimeout bounds how long a client can have a request tried.
 const maxTimeout = 10 * time.Minute
 
-// within gives a request its time, that of the parameter timeout or otherwise.
-func (q *query) within(r *http.Request, otherwise time.Duration) (context.Context, context.CancelFunc) {
+// withTimeout applies the timeout parameter, or the given default.
+func (q *query) withTimeout(r *http.Request, otherwise time.Duration) (context.Context, context.CancelFunc) {
 	d := q.duration("timeout")
 	if d == 0 {
 		d = otherwise

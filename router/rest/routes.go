@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// handler answers HTTP requests. It has no state beside the room for bodies and
-// values.
+// handler serves HTTP requests. They share only the memory budget.
 type handler struct {
 	config Config
 	budget *budget.Budget
@@ -20,7 +19,7 @@ type handler struct {
 	origin *http.CrossOriginProtection
 }
 
-// route is one line of the table that openapi.json is held against.
+// route is one endpoint. Tests compare the routes with openapi.json.
 type route struct {
 	method, pattern string
 	serve           http.HandlerFunc
@@ -42,7 +41,7 @@ func newHandler(c Config) (*handler, error) {
 	return h, nil
 }
 
-// routes is what the door serves. A GET answers HEAD too.
+// routes lists the endpoints. GET also serves HEAD.
 func (h *handler) routes() []route {
 	return []route{
 		{"GET", "/v1/kv/{key...}", h.get},
@@ -55,19 +54,19 @@ func (h *handler) routes() []route {
 	}
 }
 
-// ServeHTTP answers a request, or says in JSON why nobody does.
+// ServeHTTP dispatches a request or rejects it with a JSON error.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer h.linger(w, r)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	forbidCaching(w)
-	if crowded(r) {
+	if isExcess(r) {
 		w.Header().Set("Connection", "close")
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum: close some, or ask another router", h.config.MaxClients)
 		d.RetryAfterMs = 1000
 		refuse(w, d)
 		return
 	}
-	// A page from elsewhere in somebody's browser must not write here.
+	// Reject cross-site writes from browsers.
 	if err := h.origin.Check(r); err != nil {
 		refuseAs(w, http.StatusForbidden, invalid("a page of another origin may not write here: %v", err))
 		return
@@ -78,7 +77,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if found, pattern := h.mux.Handler(r); pattern == "" {
-		h.nowhere(w, r, found)
+		h.noRoute(w, r, found)
 		return
 	}
 	h.mux.ServeHTTP(w, r)
@@ -97,9 +96,8 @@ func clean(escaped string) string {
 	return cleaned
 }
 
-// nowhere puts the mux's plain refusal, not found or method not allowed, into
-// words.
-func (h *handler) nowhere(w http.ResponseWriter, r *http.Request, found http.Handler) {
+// noRoute converts the mux's plain 404 or 405 to a JSON error.
+func (h *handler) noRoute(w http.ResponseWriter, r *http.Request, found http.Handler) {
 	status := &statusOnly{header: w.Header(), status: http.StatusNotFound}
 	found.ServeHTTP(status, r)
 	d := invalid("nothing is served at %s; GET /v1/openapi.json lists what is", r.URL.EscapedPath())

@@ -31,18 +31,17 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	out.end(err)
 }
 
-// scanOutput writes records as they come. What is not written yet is never more
-// than one message of records: who reads slowly holds up the scan behind it.
+// scanOutput streams records. It buffers at most one message, so a slow client slows down its
+// scan.
 //
 //	{"records":[
 //	{"key":"a","value":"1","version":"281474976710657"},
 //	{"key":"b","value":"2","version":"281474976710659"}
 //	],"next_page_token":"AQ..."}
 //
-// The token goes on behind the last record; there is none at the end of the
-// range. A scan that fails on its way has an "error" there too: the status has
-// long been sent. As lines each record stands alone, and what is behind the
-// records is the last line.
+// The token resumes after the last record and is absent at the end of the range. A scan that
+// fails midway adds "error", because the status is already sent. In line mode each record is
+// one line and these fields are the last line.
 type scanOutput struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
@@ -57,7 +56,7 @@ type scanOutput struct {
 	begun   bool
 }
 
-// scanEnd is what stands behind the records.
+// scanEnd holds the fields that follow the records.
 type scanEnd struct {
 	NextPageToken string   `json:"next_page_token,omitempty"` // base64 for URLs
 	Error         *failure `json:"error,omitempty"`
@@ -86,7 +85,7 @@ func (o *scanOutput) begin() {
 	o.buf.WriteString("{\"records\":[\n")
 }
 
-// send takes a message of records, and returns when the client has taken it.
+// send writes a message of records, blocking on a slow client.
 func (o *scanOutput) send(message *kvpb.ScanResponse) error {
 	o.begin()
 	for _, r := range message.Records {
@@ -140,6 +139,6 @@ func (o *scanOutput) end(err error) {
 	case !o.asLines:
 		o.buf.WriteString("]}\n")
 	}
-	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // what cannot be extended is about to fail
+	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
 	_, _ = io.Copy(o.w, &o.buf)                               // fails only with the connection
 }

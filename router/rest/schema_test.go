@@ -70,7 +70,7 @@ func operationFor(field string) string {
 }
 
 // refused posts a batch that must write nothing, and whose error must name the place.
-func (h *house) refused(body string, status int, place string) {
+func (h *fixture) refused(body string, status int, place string) {
 	h.t.Helper()
 	got := h.do("POST", "/v1/batch", body)
 	if got.status != status || !strings.Contains(got.message(), place) || len(h.rows) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 )
 
-// Server is the door on one address.
+// Server serves the HTTP API on one address.
 type Server struct {
 	listener net.Listener
 	http     *http.Server
@@ -39,19 +39,18 @@ func Listen(addr string, c Config) (*Server, error) {
 			TLSConfig:         c.TLS,
 			ReadHeaderTimeout: c.HeaderTimeout,
 			ReadTimeout:       c.ReadTimeout,
-			// An answer gets a deadline of its own; this one is for what net/http
-			// says by itself.
+			// Handlers set their own deadline. This one covers net/http's own responses.
 			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
 			IdleTimeout:    c.IdleTimeout,
 			MaxHeaderBytes: c.MaxHeaderBytes,
-			ConnContext:    remember,
+			ConnContext:    markExcess,
 			ConnState:      h.meter.connection,
 			ErrorLog:       slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug), // clients' faults, mostly
 		},
 	}, nil
 }
 
-// Addr is where clients reach the door.
+// Addr returns the listening address.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
 // Serve answers until Drain or Close, and then returns nil.
@@ -66,25 +65,25 @@ func (s *Server) Serve() error {
 	return nil
 }
 
-// Drain takes no new connections, lets requests under way finish until ctx
+// Drain takes no new connections, lets requests in flight finish until ctx
 // ends, and cuts off what is left then.
 func (s *Server) Drain(ctx context.Context) {
 	if s.http.Shutdown(ctx) != nil {
-		_ = s.http.Close() // it was told to be rude
+		_ = s.http.Close() // abort the remaining requests
 	}
 }
 
-// Close gives back the port of a door that was never served.
+// Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// crowdedKey marks the requests of connections of which there are too many.
-type crowdedKey struct{}
+// excessKey marks requests on connections beyond MaxClients.
+type excessKey struct{}
 
-func remember(ctx context.Context, c net.Conn) context.Context {
+func markExcess(ctx context.Context, c net.Conn) context.Context {
 	if listen.Surplus(c.RemoteAddr()) {
-		return context.WithValue(ctx, crowdedKey{}, true)
+		return context.WithValue(ctx, excessKey{}, true)
 	}
 	return ctx
 }
 
-func crowded(r *http.Request) bool { return r.Context().Value(crowdedKey{}) != nil }
+func isExcess(r *http.Request) bool { return r.Context().Value(excessKey{}) != nil }

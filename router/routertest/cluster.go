@@ -16,9 +16,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script lets a test answer in place of a store. A nil response with true means
-// silence; false leaves the request to the model. Apply carries the request out
-// on the shared state, whoever leads, and returns the answer.
+// Script lets a test respond in place of a store. Returning nil, true sends no response; false
+// passes the request to the model. apply executes the request regardless of leadership.
 type Script func(store ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool)
 
 // Cluster is a set of stores and shards, and the placement driver that knows
@@ -33,8 +32,7 @@ type Cluster struct {
 	// applied counts how often each key was written, asked how often each store
 	// was asked anything.
 	applied map[string]int
-	// outcomes are what came of the writes of sessions, and answered below which
-	// sequence nobody asks any more.
+	// outcomes holds the results of session writes, answered each session's AnsweredBelow.
 	outcomes map[string]*kvpb.Response
 	answered map[string]uint64
 	replayed int
@@ -84,8 +82,8 @@ func New(t testing.TB, stores, shards int) *Cluster {
 	return c
 }
 
-// Lead makes a store the leader of a shard in the next term, or nobody if it is
-// zero. The placement driver does not hear of it before Publish.
+// Lead makes store the shard's leader in the next term; zero means no leader. The placement
+// driver reports it only after Publish.
 func (c *Cluster) Lead(id ident.ShardID, store ident.StoreID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -216,7 +214,7 @@ func (p Placement) update() (*pdpb.RouteUpdate, chan struct{}) {
 	return u, p.changed
 }
 
-// Unreachable is a placement driver that nobody reaches.
+// Unreachable is a placement driver that is down.
 type Unreachable struct{}
 
 // WatchRoutes waits for ctx.

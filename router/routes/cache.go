@@ -16,11 +16,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Source is the placement driver as the cache needs it. WatchRoutes hands over
-// updates until ctx ends, the first of them full, and reconnects by itself.
+// Source is the cache's interface to the placement driver. WatchRoutes delivers a full table
+// and then updates until ctx ends. It reconnects by itself.
 type Source interface {
 	WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error
-	// Trouble says what keeps it from the placement driver, nil if nothing does.
+	// Trouble returns why the placement driver is unreachable, or nil.
 	Trouble() error
 }
 
@@ -28,13 +28,13 @@ type Source interface {
 type Cache struct {
 	table atomic.Pointer[Table] // nil until the first full update
 
-	// mu orders the writers, so that no news are lost between load and store.
+	// mu serializes writers, so no update is lost between load and store.
 	mu sync.Mutex
 	// reject is why the last update was not taken, nil if it was.
 	reject error
 }
 
-// Table is the current belief, nil if there is none yet.
+// Table returns the current table, or nil before the first update.
 func (c *Cache) Table() *Table { return c.table.Load() }
 
 // Cluster is the cluster of the first table and of all later ones. It is zero
@@ -46,8 +46,8 @@ func (c *Cache) Cluster() ident.ClusterID {
 	return 0
 }
 
-// Watch follows the source until ctx ends. Each table that the source brings is
-// shown to learned, from one goroutine.
+// Watch follows the source until ctx ends. It calls learned with each new table, from one
+// goroutine.
 func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), log *slog.Logger) {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval = 50*time.Millisecond, 2*time.Second
@@ -56,13 +56,13 @@ func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), lo
 		if ctx.Err() != nil {
 			return
 		}
-		log.Warn("watching routes again from the start", "cause", err)
+		log.Warn("restarting the route watch", "cause", err)
 		wait(ctx, pause.NextBackOff())
 	}
 }
 
-// watchOnce returns when the source gives up or sends what does not fit: then
-// only a new watch, which begins with a full table, helps.
+// watchOnce returns when the source fails or sends an invalid update. The next watch starts
+// with a full table.
 func (c *Cache) watchOnce(ctx context.Context, from Source, learned func(*Table), pause backoff.BackOff) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -81,8 +81,8 @@ func (c *Cache) watchOnce(ctx context.Context, from Source, learned func(*Table)
 	return err
 }
 
-// Apply takes an update from the placement driver. One that would leave a hole
-// in the hash space is not taken.
+// Apply applies an update from the placement driver, unless it would leave a gap in the hash
+// space.
 func (c *Cache) Apply(u *pdpb.RouteUpdate) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,14 +93,14 @@ func (c *Cache) Apply(u *pdpb.RouteUpdate) error {
 	next, err := table.with(u, time.Now())
 	c.reject = err
 	if err != nil {
-		return fmt.Errorf("route update not taken: %w", err)
+		return fmt.Errorf("route update rejected: %w", err)
 	}
 	c.table.Store(next)
 	return nil
 }
 
-// Hint takes a store's word on who leads a shard, if it is newer than what is
-// believed. It reports whether the route now names another leader.
+// Hint applies a store's leader hint if it is newer than the route. It reports whether the
+// leader changed.
 func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	if hint.GetStore() == 0 {
 		return false
@@ -116,10 +116,9 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	})
 }
 
-// Confirm takes note that a store answered as leader though the route, as it
-// was when the call left, names another. An answer carries no term; but a store
-// that serves while the leader of the believed term was known leads in a later
-// one, so only news of a later term may overrule it.
+// Confirm records that a store responded as leader although the route used named another.
+// Responses carry no term. But if the cached term had a known leader, this store leads a later
+// term, so only a later term may override it.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	if was.Leader == leader {
 		return

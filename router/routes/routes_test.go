@@ -23,8 +23,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// belief is what somebody says of a shard's leader.
-type belief struct {
+// leaderView is what somebody says of a shard's leader.
+type leaderView struct {
 	generation uint32
 	term       uint64
 	leader     ident.StoreID
@@ -38,7 +38,7 @@ func peer(store ident.StoreID) uint64 {
 }
 
 // full is a table of two shards on three stores, the first led as told.
-func full(b belief) *pdpb.RouteUpdate {
+func full(b leaderView) *pdpb.RouteUpdate {
 	u := &pdpb.RouteUpdate{Version: &pdpb.RouteVersion{Revision: 1, Counter: 1}, Full: true, Cluster: 7, Pds: []string{"pd:1"}}
 	for i, r := range partition.Even(2) {
 		route := &pdpb.Route{
@@ -58,7 +58,7 @@ func full(b belief) *pdpb.RouteUpdate {
 	return u
 }
 
-func learn(t testing.TB, b belief) *routes.Cache {
+func learn(t testing.TB, b leaderView) *routes.Cache {
 	t.Helper()
 	c := &routes.Cache{}
 	if err := c.Apply(full(b)); err != nil {
@@ -67,13 +67,13 @@ func learn(t testing.TB, b belief) *routes.Cache {
 	return c
 }
 
-func held(c *routes.Cache) belief {
+func held(c *routes.Cache) leaderView {
 	r := c.Table().Shard(1)
-	return belief{r.Epoch.Generation, r.Term, r.Leader}
+	return leaderView{r.Epoch.Generation, r.Term, r.Leader}
 }
 
 func TestKeysFindTheirShards(t *testing.T) {
-	c := learn(t, belief{1, 1, 2})
+	c := learn(t, leaderView{1, 1, 2})
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.SliceOfN(rapid.Byte(), 1, 20).Draw(t, "key")
 		r := c.Table().Find(key)
@@ -90,16 +90,16 @@ func TestKeysFindTheirShards(t *testing.T) {
 func TestHints(t *testing.T) {
 	for _, c := range []struct {
 		name        string
-		known, hint belief
+		known, hint leaderView
 		taken       bool
 	}{
-		{"a later term", belief{1, 5, 1}, belief{1, 6, 2}, true},
-		{"an earlier term", belief{1, 5, 1}, belief{1, 4, 2}, false},
-		{"the same term", belief{1, 5, 1}, belief{1, 5, 2}, false},
-		{"the same term, whose leader nobody knew", belief{1, 5, 0}, belief{1, 5, 2}, true},
-		{"a later generation at an earlier term", belief{1, 5, 1}, belief{2, 1, 3}, true},
-		{"an earlier generation at a later term", belief{2, 5, 1}, belief{1, 9, 3}, false},
-		{"no leader", belief{1, 5, 1}, belief{1, 6, 0}, false},
+		{"a later term", leaderView{1, 5, 1}, leaderView{1, 6, 2}, true},
+		{"an earlier term", leaderView{1, 5, 1}, leaderView{1, 4, 2}, false},
+		{"the same term", leaderView{1, 5, 1}, leaderView{1, 5, 2}, false},
+		{"the same term, whose leader was unknown", leaderView{1, 5, 0}, leaderView{1, 5, 2}, true},
+		{"a later generation at an earlier term", leaderView{1, 5, 1}, leaderView{2, 1, 3}, true},
+		{"an earlier generation at a later term", leaderView{2, 5, 1}, leaderView{1, 9, 3}, false},
+		{"no leader", leaderView{1, 5, 1}, leaderView{1, 6, 0}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cache := learn(t, c.known)
@@ -120,19 +120,18 @@ func TestHints(t *testing.T) {
 			}
 		})
 	}
-	if learn(t, belief{1, 1, 1}).Hint(99, &kvpb.LeaderHint{Store: 1, Term: 5}) || (&routes.Cache{}).Hint(1, &kvpb.LeaderHint{Store: 1}) {
-		t.Error("a hint of a shard that nobody knows was taken")
+	if learn(t, leaderView{1, 1, 1}).Hint(99, &kvpb.LeaderHint{Store: 1, Term: 5}) || (&routes.Cache{}).Hint(1, &kvpb.LeaderHint{Store: 1}) {
+		t.Error("a hint of an unknown shard was taken")
 	}
 }
 
-// News may come from the placement driver and from hints in any order: the
-// newest wins, whoever brought it, and the belief never goes back.
-func TestTheNewestBeliefWins(t *testing.T) {
+// Updates and hints arrive in any order. The newest wins and the route never regresses.
+func TestNewestLeaderReportWins(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := &routes.Cache{}
-		var newest belief
+		var newest leaderView
 		for i := range rapid.IntRange(1, 20).Draw(t, "news") {
-			b := belief{
+			b := leaderView{
 				rapid.Uint32Range(1, 3).Draw(t, "generation"), rapid.Uint64Range(1, 4).Draw(t, "term"), 0,
 			}
 			// A term has one leader; somebody may not know it yet.
@@ -157,7 +156,7 @@ func TestTheNewestBeliefWins(t *testing.T) {
 	})
 }
 
-func less(a, b belief) bool {
+func less(a, b leaderView) bool {
 	switch {
 	case a.generation != b.generation:
 		return a.generation < b.generation
@@ -170,42 +169,42 @@ func less(a, b belief) bool {
 // A store that answered as leader is remembered until there is news, and never
 // against news.
 func TestConfirm(t *testing.T) {
-	c := learn(t, belief{1, 5, 1})
+	c := learn(t, leaderView{1, 5, 1})
 	was := c.Table().Shard(1)
 	c.Confirm(was, 3)
-	if got := held(c); got != (belief{1, 5, 3}) {
+	if got := held(c); got != (leaderView{1, 5, 3}) {
 		t.Fatalf("not remembered: %+v", got)
 	}
-	if err := c.Apply(full(belief{1, 5, 1})); err != nil || held(c).leader != 3 {
+	if err := c.Apply(full(leaderView{1, 5, 1})); err != nil || held(c).leader != 3 {
 		t.Fatalf("old news overruled what was seen: %+v %v", held(c), err)
 	}
 	c.Hint(1, &kvpb.LeaderHint{Store: 2, Generation: 1, Term: 6})
 	c.Confirm(was, 3) // an answer to a call that left long ago
-	if got := held(c); got != (belief{1, 6, 2}) {
+	if got := held(c); got != (leaderView{1, 6, 2}) {
 		t.Fatalf("a late answer overruled news: %+v", got)
 	}
 }
 
 // After an attempt in vain, every replica is asked in turn.
 func TestCandidates(t *testing.T) {
-	r := learn(t, belief{1, 5, 2}).Table().Shard(1)
+	r := learn(t, leaderView{1, 5, 2}).Table().Shard(1)
 	var asked []ident.StoreID
-	for vain := range 6 {
-		asked = append(asked, r.Candidate(vain))
+	for failedAttempts := range 6 {
+		asked = append(asked, r.Candidate(failedAttempts))
 	}
 	if fmt.Sprint(asked) != "[2 3 1 2 3 1]" {
 		t.Error(asked)
 	}
-	if r := learn(t, belief{1, 5, 0}).Table().Shard(1); r.Candidate(0) == 0 {
-		t.Error("nobody is asked while there is no leader")
+	if r := learn(t, leaderView{1, 5, 0}).Table().Shard(1); r.Candidate(0) == 0 {
+		t.Error("no store is tried while there is no leader")
 	}
 }
 
 // A change leaves alone what it does not mention; one that would tear a hole is
 // not taken, and the cache asks for a full table.
 func TestChanges(t *testing.T) {
-	c := learn(t, belief{1, 5, 1})
-	u := full(belief{1, 6, 3})
+	c := learn(t, leaderView{1, 5, 1})
+	u := full(leaderView{1, 6, 3})
 	delta := &pdpb.RouteUpdate{Version: &pdpb.RouteVersion{Revision: 1, Counter: 2}, Routes: u.Routes[:1]}
 	if err := c.Apply(delta); err != nil {
 		t.Fatal(err)
@@ -245,7 +244,7 @@ func TestWatchBeginsAgainWhenAChangeDoesNotFit(t *testing.T) {
 	c := &routes.Cache{}
 	hole := &pdpb.RouteUpdate{Routes: []*pdpb.Route{{Shard: 1, Range: &metapb.HashRange{Last: 5}, Epoch: &metapb.Epoch{}}}}
 	s := &source{watch: func(n int32, apply func(*pdpb.RouteUpdate)) {
-		apply(full(belief{1, uint64(n), 1}))
+		apply(full(leaderView{1, uint64(n), 1}))
 		if n == 1 {
 			apply(hole)
 		}
@@ -283,7 +282,7 @@ func TestReadySaysWhatIsMissing(t *testing.T) {
 	if err := c.Ready(s); err == nil || !strings.Contains(err.Error(), "connection refused") {
 		t.Error(err)
 	}
-	_ = c.Apply(full(belief{1, 1, 1}))
+	_ = c.Apply(full(leaderView{1, 1, 1}))
 	if err := c.Ready(s); err != nil {
 		t.Error(err)
 	}
@@ -291,9 +290,9 @@ func TestReadySaysWhatIsMissing(t *testing.T) {
 
 func TestRoutesOfAnotherClusterAreRejected(t *testing.T) {
 	for _, whole := range []bool{true, false} {
-		c := learn(t, belief{1, 1, 1})
+		c := learn(t, leaderView{1, 1, 1})
 		before := c.Table()
-		u := full(belief{2, 2, 2})
+		u := full(leaderView{2, 2, 2})
 		u.Cluster, u.Full = 8, whole
 		if err := c.Apply(u); err == nil || c.Table() != before {
 			t.Errorf("full=%v: got %v and a table of cluster %v", whole, err, c.Cluster())

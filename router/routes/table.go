@@ -13,10 +13,10 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Table is one state of the belief. It never changes; share it freely.
+// Table is an immutable snapshot of the routes.
 type Table struct {
 	Version *pdpb.RouteVersion
-	// Learned is when the placement driver last spoke.
+	// Learned is the time of the last update from the placement driver.
 	Learned time.Time
 	Cluster ident.ClusterID
 	PDs     []string
@@ -36,7 +36,7 @@ type Route struct {
 	Target *kvpb.Target
 	// Stores host a replica that may lead, in the order of the peers.
 	Stores []ident.StoreID
-	// Leader is zero if nobody knows it.
+	// Leader is zero if unknown.
 	Leader ident.StoreID
 	Term   uint64
 }
@@ -70,16 +70,16 @@ func (t *Table) position(id ident.ShardID) int {
 // receiver is nil at first.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers}
-	believed := map[ident.ShardID]*Route{}
+	cached := map[ident.ShardID]*Route{}
 	if t != nil {
 		if t.Cluster.Conflicts(next.Cluster) {
 			return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
 		}
 		for _, r := range t.routes {
-			believed[r.Shard] = r
+			cached[r.Shard] = r
 		}
 	}
-	routes, err := merge(believed, u)
+	routes, err := merge(cached, u)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	}
 	next.addrs = map[ident.StoreID]string{}
 	if t != nil {
-		next.keep(t, u)
+		next.carryOver(t, u)
 	}
 	for _, s := range u.Stores {
 		next.addrs[ident.StoreID(s.Id)] = s.Addr
@@ -99,9 +99,8 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	return next, nil
 }
 
-// keep carries over what a delta does not mention. Removed stores leave with
-// the next full table.
-func (t *Table) keep(old *Table, u *pdpb.RouteUpdate) {
+// carryOver copies what a delta does not mention. The next full table drops removed stores.
+func (t *Table) carryOver(old *Table, u *pdpb.RouteUpdate) {
 	if t.Cluster == 0 {
 		t.Cluster = old.Cluster
 	}
@@ -116,17 +115,17 @@ func (t *Table) keep(old *Table, u *pdpb.RouteUpdate) {
 	}
 }
 
-// merge lays the update over what was believed.
-func merge(believed map[ident.ShardID]*Route, u *pdpb.RouteUpdate) (map[ident.ShardID]*Route, error) {
+// merge applies the update to the cached routes.
+func merge(cached map[ident.ShardID]*Route, u *pdpb.RouteUpdate) (map[ident.ShardID]*Route, error) {
 	routes := map[ident.ShardID]*Route{}
 	if !u.Full {
-		maps.Copy(routes, believed)
+		maps.Copy(routes, cached)
 	}
 	for _, r := range u.Routes {
 		if r.Range == nil || r.Epoch == nil || r.Shard == 0 {
 			return nil, fmt.Errorf("the route of shard %d lacks its range or epoch", r.Shard)
 		}
-		routes[ident.ShardID(r.Shard)] = newRoute(r, believed[ident.ShardID(r.Shard)])
+		routes[ident.ShardID(r.Shard)] = newRoute(r, cached[ident.ShardID(r.Shard)])
 	}
 	return routes, nil
 }
@@ -145,7 +144,7 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 			next.Stores = append(next.Stores, ident.StoreID(p.Store))
 		}
 	}
-	// A hint may have told us more than the placement driver knew when it spoke.
+	// A hint may be newer than the placement driver's update.
 	if old != nil && !newer(next.Epoch.Generation, next.Term, next.Leader, old) {
 		next.Leader, next.Term = old.Leader, old.Term
 		next.setGeneration(max(next.Epoch.Generation, old.Epoch.Generation))
@@ -153,8 +152,8 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 	return next
 }
 
-// newer reports whether a statement about the leader outdates a route. A term
-// has one leader, so within a term the only news is who it is.
+// newer reports whether a leader report supersedes a route. A term has one leader, so within a
+// term a report can only fill in an unknown leader.
 func newer(generation uint32, term uint64, leader ident.StoreID, than *Route) bool {
 	switch {
 	case generation != than.Epoch.Generation:
@@ -165,18 +164,17 @@ func newer(generation uint32, term uint64, leader ident.StoreID, than *Route) bo
 	return than.Leader == 0 && leader != 0
 }
 
-// Candidate is the store to ask after so many attempts in vain: the leader, if
-// one is known, then the other replicas round and round. Zero if there is none.
-func (r *Route) Candidate(vain int) ident.StoreID {
-	if vain == 0 && r.Leader != 0 || len(r.Stores) == 0 {
+// Candidate returns the store to try after a number of failed attempts: the leader if known,
+// then the replicas round robin. It returns zero if there is none.
+func (r *Route) Candidate(failedAttempts int) ident.StoreID {
+	if failedAttempts == 0 && r.Leader != 0 || len(r.Stores) == 0 {
 		return r.Leader
 	}
 	first := max(0, slices.Index(r.Stores, r.Leader))
-	return r.Stores[(first+vain)%len(r.Stores)]
+	return r.Stores[(first+failedAttempts)%len(r.Stores)]
 }
 
-// SameLeader reports whether another state of the route, which may be nil,
-// holds the same belief of the shard's leader.
+// SameLeader reports whether other, which may be nil, has the same view of the leader.
 func (r *Route) SameLeader(other *Route) bool {
 	return other != nil && r.Shard == other.Shard && r.Leader == other.Leader && r.Term == other.Term &&
 		r.Epoch.Generation == other.Epoch.Generation
@@ -196,7 +194,7 @@ func cover(routes map[ident.ShardID]*Route) (*partition.Table, error) {
 		pieces = append(pieces, partition.Piece{Shard: r.Shard, Range: r.Range})
 	}
 	if len(pieces) == 0 {
-		return nil, fmt.Errorf("no shards yet: the placement driver makes them once enough stores have registered")
+		return nil, fmt.Errorf("no shards yet: the placement driver creates them once enough stores have registered")
 	}
 	return partition.NewTable(pieces)
 }

@@ -44,7 +44,7 @@ func TestAScanEndsWhenItsClientLeaves(t *testing.T) {
 			_ = nc.(*net.TCPConn).SetLinger(linger)
 			// What it sent behind is not begun either.
 			_, _ = io.WriteString(nc, pipeline(command, command, command))
-			waittest.Until(t, command+" is under way", func() bool { return m.under.Load() == 1 })
+			waittest.Until(t, command+" is in flight", func() bool { return m.under.Load() == 1 })
 			nc.Close()
 			waittest.Until(t, command+" has ended when its client "+how, func() bool { return m.under.Load() == 0 && s.Clients() == 0 })
 		}

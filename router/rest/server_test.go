@@ -98,7 +98,7 @@ func TestBodiesAreBounded(t *testing.T) {
 }
 
 // raw sends bytes and returns what comes until the other side has enough of it.
-func raw(t *testing.T, h *house, request string) string {
+func raw(t *testing.T, h *fixture, request string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", h.server.Addr())
 	if err != nil {
@@ -111,7 +111,7 @@ func raw(t *testing.T, h *house, request string) string {
 	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 	answer, err := io.ReadAll(conn)
 	if ne, ok := err.(net.Error); ok && ne.Timeout() {
-		t.Fatalf("the door waits for ever; so far it said %q", answer)
+		t.Fatalf("the server waits forever; so far it said %q", answer)
 	}
 	return string(answer)
 }
@@ -172,7 +172,7 @@ func TestAClientThatNeverReads(t *testing.T) {
 	}
 }
 
-// A drain lets what is under way finish, and takes nothing new.
+// A drain lets what is in flight finish, and takes nothing new.
 func TestDrain(t *testing.T) {
 	h := open(t, Config{})
 	h.hold = make(chan struct{})
@@ -191,7 +191,7 @@ func TestDrain(t *testing.T) {
 		h.server.Drain(ctx)
 		close(drained)
 	}()
-	waittest.Until(t, "nobody else gets in", func() bool {
+	waittest.Until(t, "new connections are refused", func() bool {
 		another, err := net.Dial("tcp", h.server.Addr())
 		if err == nil {
 			another.Close()
@@ -234,7 +234,7 @@ miruvor_router_http_requests_total{route="none",status="404"} 1
 	})
 }
 
-// With a certificate the door speaks TLS, HTTP/2 included, and nothing else.
+// With a certificate the server speaks TLS, HTTP/2 included, and nothing else.
 func TestTLS(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certified.Close()

@@ -15,14 +15,13 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// Of the great values that many ask for at once a few are on their way, and all
-// come in the end. The stores keep back what they are asked for until they have
-// heard of everybody.
-func TestGreatValuesAreFetchedAsThereIsRoom(t *testing.T) {
+// Only a few large values are fetched at once, and all arrive eventually. The stores hold
+// their responses until every client has asked.
+func TestLargeValueFetchesAreBounded(t *testing.T) {
 	const callers, length = 200, 300 << 10
 	const room = 16 << 20 / length                             // for so many values
 	h := open(t, 4, router.Config{MaxQueueDelay: time.Minute}) // no machine is too slow for this
-	h.put(t, "great", strings.Repeat("v", length))
+	h.put(t, "large", strings.Repeat("v", length))
 	var whole, lengths atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.LongestValue == 0 {
@@ -35,7 +34,7 @@ func TestGreatValuesAreFetchedAsThereIsRoom(t *testing.T) {
 	var clients sync.WaitGroup
 	for range callers {
 		clients.Go(func() {
-			got, err := h.kv.Get(within(t, 30*time.Second), &kvpb.GetRequest{Key: []byte("great")})
+			got, err := h.kv.Get(within(t, 30*time.Second), &kvpb.GetRequest{Key: []byte("large")})
 			if err != nil || len(got.Value) != length {
 				t.Errorf("%d bytes, %v", len(got.GetValue()), err)
 			}
@@ -45,7 +44,7 @@ func TestGreatValuesAreFetchedAsThereIsRoom(t *testing.T) {
 		return lengths.Load() >= callers-32 && whole.Load() >= callers-lengths.Load()+room
 	})
 	if n := whole.Load(); n > 32+room {
-		t.Errorf("%d great values are on their way, at most %d should be", n, 32+room)
+		t.Errorf("%d large values are on their way, at most %d should be", n, 32+room)
 	}
 	h.Play(nil)
 	for _, s := range h.Stores { // what was kept back is asked for again
@@ -55,8 +54,8 @@ func TestGreatValuesAreFetchedAsThereIsRoom(t *testing.T) {
 	clients.Wait()
 }
 
-// Who waits for a leader keeps no room from great values of other shards.
-func TestGreatValuesWithoutLeaderHoldUpNoOther(t *testing.T) {
+// A get that waits for a leader holds no reservation.
+func TestLeaderlessShardDoesNotBlockLargeValues(t *testing.T) {
 	h := open(t, 2, router.Config{})
 	keys := keysOfStores(h, 2)
 	for _, key := range keys {
@@ -85,9 +84,8 @@ func TestGreatValuesWithoutLeaderHoldUpNoOther(t *testing.T) {
 	}
 }
 
-// The replica that has told the length of a great value is asked for it: the others
-// may be too old.
-func TestAStaleReadGetsItsGreatValueFromOneReplica(t *testing.T) {
+// The replica that reported the length serves the value: the others may be too old.
+func TestAStaleReadGetsItsLargeValueFromOneReplica(t *testing.T) {
 	const reads = 50
 	h := open(t, 1, router.Config{})
 	var waiting, asked atomic.Int64
@@ -116,7 +114,7 @@ func TestAStaleReadGetsItsGreatValueFromOneReplica(t *testing.T) {
 	}
 	waittest.Until(t, "the others wait", func() bool { return waiting.Load() == 40 })
 	for range reads {
-		got, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("great"), Stale: &kvpb.Stale{}})
+		got, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("large"), Stale: &kvpb.Stale{}})
 		if err != nil || len(got.Value) != 1<<20 {
 			t.Fatalf("%d bytes, %v", len(got.GetValue()), err)
 		}
@@ -126,15 +124,14 @@ func TestAStaleReadGetsItsGreatValueFromOneReplica(t *testing.T) {
 	}
 }
 
-// Of great values that one message cannot hold no more are fetched than one finds out
-// with.
-func TestABatchOfGreatValuesStopsWhenItIsFull(t *testing.T) {
+// A batch stops fetching large values once its response is full.
+func TestABatchOfLargeValuesStopsWhenItIsFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the race detector looks at them for so long that stores seem to be silent, and are asked again")
 	}
 	const length = 300 << 10
 	h := open(t, 4, router.Config{})
-	h.put(t, "great", strings.Repeat("v", length))
+	h.put(t, "large", strings.Repeat("v", length))
 	var fetched atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.LongestValue == 0 {
@@ -144,7 +141,7 @@ func TestABatchOfGreatValuesStopsWhenItIsFull(t *testing.T) {
 	})
 	keys := make([][]byte, 500)
 	for i := range keys {
-		keys[i] = []byte("great")
+		keys[i] = []byte("large")
 	}
 	got, err := h.kv.BatchGet(within(t, 30*time.Second), &kvpb.BatchGetRequest{Keys: keys})
 	if err != nil {

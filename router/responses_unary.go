@@ -10,30 +10,30 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// weigh takes up the answers of unary calls.
-func (h *held) weigh(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+// intercept charges unary responses to the budget.
+func (h *responseLimiter) intercept(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	answer, err := handle(ctx, request)
 	if err != nil {
 		return answer, err
 	}
 	switch m := answer.(type) {
 	case *kvpb.GetResponse:
-		return h.carry(m, len(m.Value))
+		return h.charge(m, len(m.Value))
 	case *kvpb.BatchGetResponse:
-		return h.carry(m, m.SizeVT())
+		return h.charge(m, m.SizeVT())
 	case interface {
 		vtcodec.Message
 		GetPrevious() *kvpb.Record
 	}:
-		return h.carryWrite(m, m.GetPrevious())
+		return h.chargeWrite(m, m.GetPrevious())
 	case *kvpb.BatchWriteResponse:
 		r := &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: m}}
-		return vtcodec.Charge(m, h.budget, weightOf(h.admit(r))), nil
+		return vtcodec.Charge(m, h.budget, responseCost(h.admit(r))), nil
 	}
 	return answer, nil
 }
 
-func (h *held) carry(m vtcodec.Message, size int) (any, error) {
+func (h *responseLimiter) charge(m vtcodec.Message, size int) (any, error) {
 	n := budget.Cost(size)
 	if !h.budget.TryAcquire(n) {
 		return nil, kvpb.Error(h.busy())
@@ -41,7 +41,7 @@ func (h *held) carry(m vtcodec.Message, size int) (any, error) {
 	return vtcodec.Charge(m, h.budget, n), nil
 }
 
-func (h *held) carryWrite(m vtcodec.Message, previous *kvpb.Record) (any, error) {
+func (h *responseLimiter) chargeWrite(m vtcodec.Message, previous *kvpb.Record) (any, error) {
 	n := budget.Cost(len(previous.GetValue()))
 	if !h.budget.TryAcquire(n) {
 		omitOf(previous)

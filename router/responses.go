@@ -6,21 +6,21 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// held bounds the large answers that gRPC clients have not taken yet. gRPC itself
-// gathers them without bound for a client that does not read.
-type held struct {
+// responseLimiter bounds the large responses that gRPC clients have not read. gRPC itself
+// buffers them without limit.
+type responseLimiter struct {
 	budget    *budget.Budget
-	admission *admission // counts who is turned away
+	admission *admission // counts rejections
 }
 
-func (h *held) busy() *kvpb.ErrorDetail {
-	return h.admission.busy(untaken, slowerMS, "clients have not taken %d MiB of answers, this router's maximum: read what you asked for", h.budget.Max>>20)
+func (h *responseLimiter) busy() *kvpb.ErrorDetail {
+	return h.admission.busy(causeUnsent, slowerMS, "clients have not read %d MiB of responses, this router's maximum: read pending responses first", h.budget.Max>>20)
 }
 
-// admit takes an answer up, or what may be left out of it: a value that was asked
-// for is refused, and one that merely stood in the way of a write is omitted.
-func (h *held) admit(r *kvpb.Response) *kvpb.Response {
-	if h.budget.TryAcquire(weightOf(r)) {
+// admit charges a response to the budget. If it does not fit, a get fails with BUSY and a
+// write's response omits the previous values.
+func (h *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
+	if h.budget.TryAcquire(responseCost(r)) {
 		return r
 	}
 	if r.GetGet() != nil {
@@ -30,8 +30,8 @@ func (h *held) admit(r *kvpb.Response) *kvpb.Response {
 	return r
 }
 
-// weightOf is what an answer counts.
-func weightOf(r *kvpb.Response) int {
+// responseCost returns the bytes to charge for a response.
+func responseCost(r *kvpb.Response) int {
 	switch a := r.Answer.(type) {
 	case *kvpb.Response_Get:
 		return budget.Cost(len(a.Get.GetValue()))
@@ -45,7 +45,7 @@ func weightOf(r *kvpb.Response) int {
 	return budget.Cost(len(write.ResultOf(r).Previous.GetValue()))
 }
 
-// omit leaves out the values of former records.
+// omit drops the previous values from a response.
 func omit(r *kvpb.Response) {
 	omitOf(write.ResultOf(r).Previous)
 	for _, w := range r.GetBatchWrite().GetAnswers() {

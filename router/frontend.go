@@ -20,34 +20,33 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// door is a protocol that clients come in by. It listens from its making on.
-type door interface {
+// frontend serves one client protocol. Its port is open from construction.
+type frontend interface {
 	// Serve answers until Drain, and then returns nil.
 	Serve() error
-	// Drain takes nothing new, lets what is under way finish until ctx ends, and
-	// cuts off what is left then. The router refuses new requests already.
+	// Drain stops accepting, waits for requests in flight until ctx ends, and aborts the rest. The
+	// router already rejects new requests.
 	Drain(ctx context.Context)
-	// Close gives back the port. After Serve it does nothing.
+	// Close releases the port. After Serve it does nothing.
 	Close()
 }
 
-// grpcDoor is the first of the doors, and the one that others can be found by.
-type grpcDoor struct {
+// grpcFrontend is always enabled. Clients discover the other frontends through it.
+type grpcFrontend struct {
 	listener net.Listener
 	server   *grpc.Server
 	health   *health.Server
 }
 
-// callWorkers are goroutines that gRPC keeps for calls, their stacks grown
-// already: growing a new one for each unary call is a tenth of the call's cost.
-// More calls at once get goroutines of their own.
+// callWorkers is the size of gRPC's goroutine pool. Growing a new stack costs a tenth of a
+// unary call. Calls beyond the pool get their own goroutines.
 const callWorkers = 256
 
 const (
 	// maxStreams bounds the calls that one client's connection may have open.
 	maxStreams = 1 << 10
-	// greeting is how long a client may take over the beginning of a connection.
-	greeting = 10 * time.Second
+	// handshakeTimeout bounds connection setup.
+	handshakeTimeout = 10 * time.Second
 )
 
 func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
@@ -57,12 +56,11 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	}
 	options := append(callstream.ServerOptions(), grpc.Creds(creds),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers),
-		grpc.UnaryInterceptor(s.held.weigh), grpc.InTapHandle(s.greet), grpc.ConnectionTimeout(greeting),
-		// A client that vanished without a word is found, one that has nothing to
-		// ask is asked to come again.
+		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.rejectExcess), grpc.ConnectionTimeout(handshakeTimeout),
+		// Detect dead clients and close idle connections.
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 30 * time.Minute, Time: time.Minute, Timeout: 20 * time.Second}),
 	)
-	d := &grpcDoor{server: grpc.NewServer(options...), health: health.NewServer()}
+	d := &grpcFrontend{server: grpc.NewServer(options...), health: health.NewServer()}
 	kvpb.RegisterKVServer(d.server, s)
 	pdpb.RegisterDiscoveryServer(d.server, &discovery{cache: r.cache})
 	healthpb.RegisterHealthServer(d.server, d.health)
@@ -74,38 +72,38 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	}
 	crowd := listen.Limit(l, r.config.MaxClients)
 	d.listener = crowd
-	unsent := func() float64 { return float64(s.held.budget.Used()) }
+	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	registry.MustRegister(
 		gauge("grpc_connections", "Open gRPC connections.", func() float64 { return float64(crowd.Open()) }),
 		gauge("unsent_response_bytes", "Bytes of large responses that gRPC clients have not read yet.", unsent),
 		gauge("untaken_bytes", "Alias of miruvor_router_unsent_response_bytes.", unsent),
 	)
-	r.grpc, r.doors = d, append(r.doors, d)
+	r.grpc, r.frontends = d, append(r.frontends, d)
 	return nil
 }
 
-// greet turns the calls of a connection away of which there are too many.
-func (s *server) greet(ctx context.Context, _ *tap.Info) (context.Context, error) {
+// rejectExcess rejects calls on connections beyond MaxClients.
+func (s *server) rejectExcess(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	if p, ok := peer.FromContext(ctx); ok && listen.Surplus(p.Addr) {
-		d := s.control.admission.busy(crowded, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
+		d := s.control.admission.busy(causeConnections, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
 		return nil, kvpb.Error(d)
 	}
 	return ctx, nil
 }
 
-func (d *grpcDoor) Addr() string { return d.listener.Addr().String() }
+func (d *grpcFrontend) Addr() string { return d.listener.Addr().String() }
 
-func (d *grpcDoor) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
+func (d *grpcFrontend) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
 	d.health.SetServingStatus("", s)
 	d.health.SetServingStatus(kvpb.KV_ServiceDesc.ServiceName, s)
 }
 
-func (d *grpcDoor) Serve() error { return d.server.Serve(d.listener) }
+func (d *grpcFrontend) Serve() error { return d.server.Serve(d.listener) }
 
-func (d *grpcDoor) Drain(ctx context.Context) {
+func (d *grpcFrontend) Drain(ctx context.Context) {
 	cut := context.AfterFunc(ctx, d.server.Stop) // ends every call that is left, and with it GracefulStop
 	d.server.GracefulStop()
 	cut()
 }
 
-func (d *grpcDoor) Close() { _ = d.listener.Close() }
+func (d *grpcFrontend) Close() { _ = d.listener.Close() }

@@ -13,24 +13,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// pace is how a call gets on that may take as long as it likes, but not stand
-// still: a scan or a range deletion, which have streams of their own.
-type pace struct {
+// watchdog tracks a scan or range deletion, which has no time limit as long as it makes
+// progress.
+type watchdog struct {
 	client *Client
-	since  time.Time   // when it last came forward
+	since  time.Time   // of the last progress
 	router *endpoint   // of the last attempt
-	heard  atomic.Bool // something came since the router was last asked whether it lives
+	heard  atomic.Bool // progress since the last liveness check
 }
 
-func (c *Client) pace() *pace { return &pace{client: c, since: time.Now()} }
+func (c *Client) watchdog() *watchdog { return &watchdog{client: c, since: time.Now()} }
 
-func (p *pace) moved() {
+func (p *watchdog) progressed() {
 	p.since = time.Now()
 	p.heard.Store(true)
 }
 
-// patience is until when to go on without a step.
-func (p *pace) patience(ctx context.Context) time.Time {
+// deadline returns when to give up without further progress.
+func (p *watchdog) deadline(ctx context.Context) time.Time {
 	until := p.since.Add(p.client.options.Timeout)
 	if at, ok := ctx.Deadline(); ok && at.Before(until) {
 		return at
@@ -38,10 +38,9 @@ func (p *pace) patience(ctx context.Context) time.Time {
 	return until
 }
 
-// begin chooses a router for the next attempt, another one than for the last if it
-// can. The context ends with the attempt, or when the router stands still: gRPC
-// takes longer to find that out than the call may go without a step.
-func (p *pace) begin(ctx context.Context) (_ context.Context, router kvpb.KVClient, end context.CancelFunc) {
+// begin chooses a router for the next attempt, preferably a different one. The context ends
+// with the attempt or when the router is unresponsive, which gRPC detects too late.
+func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KVClient, end context.CancelFunc) {
 	e := p.client.pick(p.router)
 	p.router = e
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -50,7 +49,7 @@ func (p *pace) begin(ctx context.Context) (_ context.Context, router kvpb.KVClie
 	return ctx, kvpb.NewKVClient(e.conn), func() { cancel(nil) }
 }
 
-// broken is why a stream ended that began with ctx.
+// broken returns why a stream opened with ctx ended.
 func broken(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); errors.Is(cause, callstream.ErrStill) {
 		return status.Error(codes.Unavailable, cause.Error())
@@ -71,7 +70,7 @@ func explain(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_UNSPECIFIED, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// resumable reports whether a scan may go on elsewhere. It is a read.
+// resumable reports whether a scan can resume on another router.
 func resumable(e *Error) bool {
-	return again(e, false, false) || e.Reason == kvpb.Reason_REASON_EPOCH_STALE && e.Kind == kvpb.Kind_KIND_REFUSED
+	return retryable(e, false, false) || e.Reason == kvpb.Reason_REASON_EPOCH_STALE && e.Kind == kvpb.Kind_KIND_REFUSED
 }

@@ -19,8 +19,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// house is a router, the cluster behind it and a connection to it.
-type house struct {
+// fixture is a router, the cluster behind it and a connection to it.
+type fixture struct {
 	*routertest.Cluster
 	router *router.Router
 	conn   *grpc.ClientConn
@@ -28,17 +28,17 @@ type house struct {
 	stop   func() error // stops the router and waits for it
 }
 
-// open builds a house of three stores.
-func open(t testing.TB, shards int, c router.Config) *house {
+// open builds a fixture of three stores.
+func open(t testing.TB, shards int, c router.Config) *fixture {
 	t.Helper()
-	h := &house{Cluster: routertest.New(t, 3, shards)}
+	h := &fixture{Cluster: routertest.New(t, 3, shards)}
 	c.Placement = routertest.Placement{Cluster: h.Cluster}
 	h.serve(t, c)
 	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
 	return h
 }
 
-func (h *house) serve(t testing.TB, c router.Config) {
+func (h *fixture) serve(t testing.TB, c router.Config) {
 	t.Helper()
 	c.Addr, c.RedisAddr, c.HTTPAddr, c.MetricsAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	r, err := router.New(c)
@@ -78,14 +78,14 @@ func within(t testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-func (h *house) put(t testing.TB, key, value string) {
+func (h *fixture) put(t testing.TB, key, value string) {
 	t.Helper()
 	if _, err := h.kv.Put(within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}); err != nil {
 		t.Fatalf("put %s: %v", key, err)
 	}
 }
 
-func (h *house) get(t testing.TB, key string) string {
+func (h *fixture) get(t testing.TB, key string) string {
 	t.Helper()
 	got, err := h.kv.Get(within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte(key)})
 	if err != nil {

@@ -26,8 +26,7 @@ func (w *walks) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.
 	return w.model.Scan(ctx, r, yield)
 }
 
-// However many ask for the number of keys, one walk is under way at a time, and
-// nobody is told of a number from before he asked.
+// One scan runs at a time, and no count is older than its request.
 func TestTheKeysAreCountedForAllWhoWait(t *testing.T) {
 	m := &walks{model: newModel(), reached: make(chan struct{}), release: make(chan struct{})}
 	s, addr := serve(t, m, nil)

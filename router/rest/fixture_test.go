@@ -20,9 +20,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// house is a door on a store, and a client of it that holds every answer
-// against the document.
-type house struct {
+// fixture is a server with a fake store, and a client that checks every response against
+// openapi.json.
+type fixture struct {
 	*store
 	t      *testing.T
 	url    string
@@ -31,9 +31,9 @@ type house struct {
 	router routers.Router
 }
 
-func open(t *testing.T, c Config) *house {
+func open(t *testing.T, c Config) *fixture {
 	t.Helper()
-	h := &house{store: newStore(), t: t, client: &http.Client{
+	h := &fixture{store: newStore(), t: t, client: &http.Client{
 		Transport:     &http.Transport{DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -76,7 +76,7 @@ type got struct {
 }
 
 // do asks; header lines are "Name: value".
-func (h *house) do(method, path, body string, header ...string) got {
+func (h *fixture) do(method, path, body string, header ...string) got {
 	h.t.Helper()
 	r, err := http.NewRequest(method, h.url+path, strings.NewReader(body))
 	if err != nil {
@@ -111,7 +111,7 @@ func (h *house) do(method, path, body string, header ...string) got {
 }
 
 // check holds an answer against the document.
-func (h *house) check(r *http.Request, g got) {
+func (h *fixture) check(r *http.Request, g got) {
 	h.t.Helper()
 	// The library's routes know no key with a slash.
 	if key, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/"); ok {
@@ -175,7 +175,7 @@ func (g got) message() string {
 }
 
 // The document is valid, and lists what is served: no less and no more.
-func TestTheDocumentIsTrue(t *testing.T) {
+func TestOpenAPIDocumentMatchesRoutes(t *testing.T) {
 	doc := readDocument(t)
 	if err := doc.Validate(context.Background()); err != nil {
 		t.Fatal(err)

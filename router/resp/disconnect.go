@@ -1,0 +1,69 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// stallTime is how long an operation may block before read-ahead starts.
+	stallTime = 20 * time.Millisecond
+	// halfCloseGrace is how long a scan continues after EOF. Most such clients are gone, but some
+	// half-close after the last command and wait for the reply.
+	halfCloseGrace = time.Second
+)
+
+var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and the answer did not come within %v: keep it open", halfCloseGrace)
+
+// startReadAhead reads in the background from stallTime on, until stopReadAhead.
+func (c *conn) startReadAhead() {
+	if c.readDeadline.set { // the deadline was for the connection's own read
+		c.readDeadline = readDeadline{}
+		_ = c.net.SetReadDeadline(time.Time{})
+	}
+	c.stall.Reset(stallTime)
+}
+
+func (c *conn) stopReadAhead() {
+	if c.stall.Stop() {
+		return
+	}
+	_ = c.net.SetReadDeadline(time.Now()) // wakes it
+	<-c.stalled
+	_ = c.net.SetReadDeadline(time.Time{})
+}
+
+// handleReadAheadEnd handles the error that ended read-ahead.
+func (c *conn) handleReadAheadEnd(err error) {
+	switch {
+	case err == nil, errors.Is(err, os.ErrDeadlineExceeded): // not a disconnect
+	case errors.Is(err, io.EOF):
+		time.AfterFunc(halfCloseGrace, c.onClose)
+	default:
+		c.onClose()
+	}
+}
+
+// whileConnected runs do and cancels it if the client disconnects. Otherwise a client that
+// times out and reconnects would fill all scan slots with abandoned scans.
+func (c *conn) whileConnected(do func(context.Context) error) error {
+	c.startReadAhead()
+	err := do(c.clientCtx)
+	c.stopReadAhead()
+	if err != nil && c.clientCtx.Err() != nil {
+		c.quit = true // skip the rest of the pipeline too
+		return errHalfClosed
+	}
+	return err
+}
+
+// scan yields records in key order until yield has enough.
+func (c *conn) scan(r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+	return c.whileConnected(func(ctx context.Context) error { return c.server.config.Store.Scan(ctx, r, yield) })
+}
