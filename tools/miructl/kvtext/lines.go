@@ -22,6 +22,7 @@ const (
 
 var (
 	errTooLong = fmt.Errorf("longer than any record may be (%d bytes)", maxLine)
+	errNotUTF8 = errors.New("the text is not UTF-8")
 	errUTF16   = errors.New("the UTF-16 text is cut off or damaged: save the file again")
 )
 
@@ -134,18 +135,19 @@ func (l *lines) codeUnit() (rune, error) {
 }
 
 // checkText refuses a line whose bytes would be stored as something other than
-// what an editor shows. `kv scan` escapes all of them.
+// what an editor shows. `kv scan` escapes all of them. It checks for errNotUTF8
+// last, because Auto tolerates only that error.
 func checkText(line []byte) error {
 	const orBytes = "; --format bytes takes every byte as it is"
 	switch {
 	case bytes.IndexByte(line, 0) >= 0:
 		return errors.New("a zero byte, as in a workbook, an archive, UTF-32, or UTF-16 without a byte order mark: save the file as UTF-8 text" + orBytes)
-	case !utf8.Valid(line):
-		return errors.New("the text is not UTF-8: save it as UTF-8, or convert it, such as with iconv -f windows-1252 -t utf-8" + orBytes)
 	case bytes.IndexByte(line, '\r') >= 0:
 		return errors.New(`a carriage return within the line: if it ends lines, convert the file with tr '\r' '\n'` + orBytes)
 	case bytes.HasSuffix(line, []byte(dosEndOfFile)):
 		return errors.New("the line ends in Ctrl-Z, which DOS programs append to a file: remove it" + orBytes)
+	case !utf8.Valid(line):
+		return fmt.Errorf("%w: save it as UTF-8, or convert it, such as with iconv -f windows-1252 -t utf-8"+orBytes, errNotUTF8)
 	}
 	return nil
 }

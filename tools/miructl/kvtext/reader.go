@@ -3,6 +3,7 @@ package kvtext
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ type Format string
 
 const (
 	// Auto is Escaped, but reports what a spreadsheet would mean differently.
+	// It accepts bytes that are not UTF-8, with a warning.
 	Auto Format = "auto"
 	// Escaped is what `kv scan` prints: backslashes escape, quotes are data.
 	Escaped Format = "escaped"
@@ -56,6 +58,7 @@ type Reader struct {
 
 // NewReader reads from r.
 func NewReader(r io.Reader, o Options) *Reader {
+	o.Format = cmp.Or(o.Format, Auto)
 	return &Reader{
 		options: o,
 		lines:   lines{source: bufio.NewReaderSize(r, 64<<10), verbatim: o.Format == Bytes},
@@ -106,7 +109,9 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	if r.options.Format == Bytes {
 		return ParseRecord(line)
 	}
-	if err := checkText(line); err != nil {
+	if err := checkText(line); errors.Is(err, errNotUTF8) && r.options.Format == Auto {
+		r.warn("the bytes are kept unchanged, but " + err.Error())
+	} else if err != nil {
 		return Record{}, err
 	}
 	if r.options.Format == Escaped {

@@ -76,7 +76,8 @@ func TestDoubtfulFilesAreRefusedWithLineAndCause(t *testing.T) {
 			"a\t1\r\nb\t\"say \"\"hi\"\"\"": "line 2: the quotes",
 			"\ufeff\"a\"\t1\n":              "line 1: the quotes",
 			"a\tC:\\new\r\n":                "line 1: the backslash",
-			"a\t1\nK\xf6ln\t2\n":            "line 2: the text is not UTF-8",
+			"K\xf6ln\t1\rb\r":               "line 1: a carriage return",
+			"\x1f\x8b\x08\x00\t1":           "line 1: a zero byte",
 			"a\t1\rb\t2\r":                  "line 1: a carriage return",
 			"a\t1\x1a":                      "line 1: the line ends in Ctrl-Z",
 			"a\x00\t\x001\x00":              "line 1: a zero byte",
@@ -115,6 +116,17 @@ func TestTheOutputOfScanLoadsUnchangedThoughItLooksLikeASpreadsheet(t *testing.T
 		t.Errorf("%q, %v; want %q", got, err, want)
 	}
 	if len(warnings) != 2 || !strings.HasPrefix(warnings[0], "line 2: the quotes") || !strings.HasPrefix(warnings[1], "line 4: the key") {
+		t.Errorf("warnings: %q", warnings)
+	}
+}
+
+func TestTheDefaultFormatKeepsInvalidUTF8AndWarnsOnce(t *testing.T) {
+	var warnings []string
+	got, err := readAll("a\t1\nK\xf6ln\t2\n\xff\t\xfe\x80\n", kvtext.Options{Warn: func(w string) { warnings = append(warnings, w) }})
+	if want := []string{"a", "1", "K\xf6ln", "2", "\xff", "\xfe\x80"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("%q, %v; want %q", got, err, want)
+	}
+	if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "line 2: ") || !strings.Contains(warnings[0], "--format bytes") {
 		t.Errorf("warnings: %q", warnings)
 	}
 }
