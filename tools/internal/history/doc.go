@@ -1,7 +1,6 @@
-// Package history writes down what callers of a cluster saw and judges whether
-// a single copy of the data could have answered so.
+// Package history records client calls (history.go) and checks them for linearizability. To
+// add a kind of call, change model.go.
 //
-// Every key is judged by itself, which linearizability allows (Herlihy and
-// Wing, Linearizability, 1990, section 3.1), by porcupine. Which protocol a call
-// came by makes no difference to the judge: all see one copy of the data.
+// Porcupine checks each key separately, which linearizability allows (Herlihy and Wing,
+// Linearizability, 1990, section 3.1). Calls of all protocols share one history.
 package history

@@ -26,15 +26,14 @@ type History struct {
 // all calls that surely had no effect.
 type Counts struct{ Acknowledged, Unknown, Refused int }
 
-// Door is a protocol by which callers reach the cluster.
-type Door interface {
+// Client calls the cluster over one protocol.
+type Client interface {
 	Name() string
-	// Ask makes a call. An error that Is ErrRefused says that it surely had no
-	// effect; any other leaves that open.
+	// Ask makes a call. Any error other than ErrRefused means an unknown outcome.
 	Ask(ctx context.Context, in Input) (Output, error)
 }
 
-// ErrRefused is what a Door's error Is if the call surely had no effect.
+// ErrRefused matches a Client's error if the call had no effect.
 var ErrRefused = errors.New("refused")
 
 // New begins a history.
@@ -42,16 +41,16 @@ func New() *History {
 	return &History{begin: time.Now(), calls: map[string][]porcupine.Operation{}, counts: map[string]Counts{}}
 }
 
-// Counts says how the calls until now have ended, by door.
+// Counts returns the outcomes so far, by protocol.
 func (h *History) Counts() map[string]Counts {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return maps.Clone(h.counts)
 }
 
-// Do makes a call and writes down how it went. It returns what was told.
-func (h *History) Do(ctx context.Context, d Door, caller int, in Input) (Output, error) {
-	in.Door = d.Name()
+// Do makes a call, records it and returns its result.
+func (h *History) Do(ctx context.Context, d Client, caller int, in Input) (Output, error) {
+	in.Client = d.Name()
 	began := time.Since(h.begin)
 	out, err := d.Ask(ctx, in)
 	ended := int64(time.Since(h.begin))
@@ -60,8 +59,8 @@ func (h *History) Do(ctx context.Context, d Door, caller int, in Input) (Output,
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	counts := h.counts[in.Door]
-	defer func() { h.counts[in.Door] = counts }()
+	counts := h.counts[in.Client]
+	defer func() { h.counts[in.Client] = counts }()
 	switch {
 	case errors.Is(err, ErrRefused):
 		counts.Refused++
@@ -79,8 +78,7 @@ func (h *History) Do(ctx context.Context, d Door, caller int, in Input) (Output,
 	return out, err
 }
 
-// Finding is a key whose history no single copy could have given, or one that
-// was not judged in time.
+// Finding is a key whose history is not linearizable, or whose check timed out.
 type Finding struct {
 	Key       string
 	Undecided bool
@@ -88,11 +86,10 @@ type Finding struct {
 	Calls []porcupine.Operation
 }
 
-// maxShown bounds what a person has to read of a bad history.
+// maxShown bounds the calls reported for a bad history.
 const maxShown = 100
 
-// Judge looks at every key, at each for at most limit, and returns what is
-// wrong, in the order of the keys.
+// Judge checks each key for at most limit, and returns the failures in key order.
 func (h *History) Judge(limit time.Duration) []Finding {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The judge is proven by histories that nobody may see.
+// The checker must reject histories that are not linearizable.
 func TestTheJudgeOfHistoriesFindsPlantedBugs(t *testing.T) {
 	op := func(begin, end int64, in Input, out Output) porcupine.Operation {
 		return porcupine.Operation{Call: begin, Return: end, Input: in, Output: out}

@@ -6,8 +6,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Call is one of a history. Registers are put, read, changed on condition and
-// deleted; counters are incremented, read and taken.
+// Call is a kind of operation. Registers are put, read, conditionally changed and deleted;
+// counters are incremented, read and taken.
 type Call int
 
 const (
@@ -28,17 +28,17 @@ func (c Call) String() string {
 
 // Input is what a caller asked for.
 type Input struct {
-	Call Call
-	Key  string
-	Door string // by which it came; the model does not look
-	From int64  // of a Swap
+	Call   Call
+	Key    string
+	Client string // ignored by the model
+	From   int64  // of a Swap
 	// Version of From, for a Swap that goes by the version and not by the value.
 	// That is the same thing if no value is ever written twice.
 	Version uint64
 	Value   int64 // that is written; what an Increment adds
 }
 
-// Output is what the caller was told.
+// Output is the result that the caller received.
 type Output struct {
 	Unknown bool   // it may or may not have had its effect
 	Held    bool   // the key was there, or the condition held, or there was none
@@ -61,9 +61,8 @@ func (s state) holding(value int64) state {
 func (s state) gone() state   { return state{version: s.version} }
 func (s state) shown() Output { return Output{Held: s.found, Value: s.value} }
 
-// model says which outputs a key may give, one call after the other. A write of
-// unknown outcome is in the history with an end that never came: it may take
-// effect at any later time, or so late that nobody sees it.
+// model is the sequential specification of a key. A write with an unknown outcome never
+// returns: it may take effect at any later time, even after the last read.
 func model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return state{} },
@@ -75,7 +74,7 @@ func model() porcupine.Model {
 }
 
 func step(s state, in Input, out Output) (bool, state) {
-	next, told := carryOut(s, in)
+	next, told := apply(s, in)
 	if out.Unknown {
 		return true, next
 	}
@@ -85,8 +84,8 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
-// carryOut is what a call does to a key, and what it tells but for the version.
-func carryOut(s state, in Input) (state, Output) {
+// apply returns a call's effect on a key and its output, without the version.
+func apply(s state, in Input) (state, Output) {
 	done := Output{Held: true}
 	switch in.Call {
 	case Read:
@@ -109,7 +108,7 @@ func carryOut(s state, in Input) (state, Output) {
 	return s.holding(in.Value), done
 }
 
-// holds reports whether the condition of a guarded put does.
+// holds reports whether the condition of a put is met.
 func holds(s state, in Input) bool {
 	switch in.Call {
 	case Create:

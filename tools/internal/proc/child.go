@@ -20,8 +20,7 @@ type Spec struct {
 	Log  string   // the file that receives its output, appended
 }
 
-// Command is the line that a person can paste into a shell to start the
-// process by hand.
+// Command returns a shell command that starts the process.
 func (s Spec) Command() string {
 	words := append([]string{s.Path}, s.Args...)
 	for i, w := range words {

@@ -1,11 +1,9 @@
-// Package proc runs the daemons as child processes: for the playground, and
-// for tools that hurt them.
+// Package proc runs the daemons as child processes, for the playground and test tools.
 //
-// A child gets a process group of its own, so that Ctrl-C in the terminal
-// reaches the parent alone, and writes its log straight into a file, so that it
-// survives the parent. A Child is owned by whoever started it; one goroutine
-// per child waits for its end. The process table finds the children that an
-// earlier parent left behind, or that a person started again by hand.
+// A child (child.go) has its own process group, so that Ctrl-C reaches only the parent. It
+// logs directly to a file (logfile.go), so that it survives the parent. The caller of Start
+// owns the Child; one goroutine per child waits for its exit. Find (table.go) locates orphans
+// and processes that were restarted by hand.
 //
 // It knows nothing of clusters.
 package proc

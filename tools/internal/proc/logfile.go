@@ -91,8 +91,7 @@ func copyFile(to, from string) error {
 	return out.Close()
 }
 
-// Tail returns the last lines of a file, at most n and at most 16 KiB, for a
-// person who asks why a child ended.
+// Tail returns the last n lines of a file, at most 16 KiB.
 func Tail(file string, n int) string {
 	f, err := os.Open(file)
 	if err != nil {

@@ -12,9 +12,7 @@ import (
 	"time"
 )
 
-// Running is a process that may be somebody else's child. Its signals reach
-// that process or none: a pid that was given to another process meanwhile is
-// not signalled.
+// Running is a process, not necessarily a child. A reused pid is never signalled.
 type Running struct {
 	Name   string
 	Pid    int
@@ -35,8 +33,7 @@ func Find(specs []Spec) []Running {
 			if !s.matches(args) {
 				continue
 			}
-			// FindProcess holds on to this very process; whether it is still the
-			// one that was looked at shows only afterwards.
+			// FindProcess pins the process. Check again in case the pid was reused before that.
 			p, err := os.FindProcess(pid)
 			if err == nil && s.matches(arguments(pid)) {
 				found = append(found, Running{Name: s.Name, Pid: pid, signal: p.Signal})
@@ -79,8 +76,7 @@ func (r Running) wait(ctx context.Context) bool {
 	return true
 }
 
-// alive holds for a zombie too, as long as its parent has not looked at it;
-// the parent of a process that was started by hand is a shell, which does.
+// alive is also true for a zombie. A process started by hand is reaped by its shell.
 func (r Running) alive() bool {
 	return r.signal(syscall.Signal(0)) == nil && !zombie(r.Pid)
 }

@@ -1,6 +1,5 @@
 // Package usage measures what processes cost: CPU time, user and system, and
 // memory, as Linux counts them in /proc.
 //
-// It reads and never signals. A process that ended, or whose number was given
-// to another, is an error and not a zero.
+// It never sends signals. An exited process or a reused pid is an error.
 package usage

@@ -19,8 +19,7 @@ type Process struct {
 // Self is this process.
 func Self() Process { return Process{Kind: "client", PID: os.Getpid()} }
 
-// Named makes a process of which only the number is known; its kind is the
-// name of its program.
+// Named returns the Process of a pid, with the name of its program as the kind.
 func Named(pid int) (Process, error) {
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil {
@@ -66,7 +65,7 @@ func Between(before, after []Sample) ([]Spent, error) {
 	for i, b := range before {
 		a := after[i]
 		if a.Process != b.Process || a.born != b.born {
-			return nil, fmt.Errorf("%s (pid %d) ended while it was measured, and another has its number", b.Kind, b.PID)
+			return nil, fmt.Errorf("%s (pid %d) exited during the measurement, and its pid was reused", b.Kind, b.PID)
 		}
 		all = append(all, Spent{a.Process, a.CPU - b.CPU, a.RSSBytes})
 	}
@@ -126,9 +125,8 @@ func parse(line string) (Sample, error) {
 	}, nil
 }
 
-// Busy is the CPU time that the whole machine has spent on anything since it
-// started, that which a hypervisor took away included. What remains of it when
-// the processes that were measured are subtracted is noise.
+// Busy returns the machine's CPU time since boot, including steal time. The part not spent by
+// the measured processes is noise.
 func Busy() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {

@@ -60,7 +60,7 @@ func TestAProgramIsKnownByItsName(t *testing.T) {
 	}
 }
 
-func TestANumberGivenToAnotherProcessIsAnError(t *testing.T) {
+func TestAReusedPidIsAnError(t *testing.T) {
 	before := sample(t, Self())
 	after := sample(t, Self())
 	after[0].born++

@@ -1,5 +1,5 @@
-// Package workload decides what a load generator asks for: which operation,
-// on which key, with which value. The same seed asks for the same.
+// Package workload generates the operations, keys and values of a load, deterministically from
+// a seed.
 //
 //	Keys          index -> key, scattered over the key space
 //	Filler        values that do not compress

@@ -30,8 +30,8 @@ func (p *Population) Size() uint64 { return p.size.Load() }
 // New gives out the index of a key to insert.
 func (p *Population) New() uint64 { return p.next.Add(1) - 1 }
 
-// Inserted notes that the key with an index is there, or that nobody knows: a
-// gap would end the growth for good.
+// Inserted records a finished insert, even one with an unknown outcome: a gap would stop the
+// growth permanently.
 func (p *Population) Inserted(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -38,7 +38,7 @@ func (k Keys) Append(b []byte, index uint64) []byte {
 	return b
 }
 
-// Key is Append to nothing.
+// Key returns the key of an index in a new slice.
 func (k Keys) Key(index uint64) []byte { return k.Append(make([]byte, 0, k.size), index) }
 
 // scatter permutes the numbers of the given width: each step can be undone, so

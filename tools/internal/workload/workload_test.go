@@ -176,7 +176,7 @@ func TestBadMixes(t *testing.T) {
 	}
 }
 
-func TestOneSeedAsksForTheSame(t *testing.T) {
+func TestASeedDeterminesTheOperations(t *testing.T) {
 	script := func(seed, caller uint64) (ops []workload.Op) {
 		m, err := workload.ParseMix("ycsb-a")
 		if err != nil {

@@ -39,7 +39,7 @@ func audited(do fault) fault {
 			prefix := fmt.Sprintf("%s%016x/", auditPrefix, r.Uint64())
 			writers.Go(func() { acknowledged[i] = c.writeOnce(writing, prefix) })
 		}
-		pass(r, 300, 300)
+		sleepRandom(r, 300, 300)
 		said, err := do(ctx, c, r)
 		stop()
 		writers.Wait()

@@ -9,38 +9,38 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/history"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// Who calls, and how much. Each round has keys of its own.
+// The size of the workload. Each round has its own keys.
 const (
 	callers     = 12
 	hammers     = 33
 	callTimeout = 3 * time.Second
 )
 
-// crowd is everybody who calls in one round. Callers share registers and
-// counters, by whichever door they come; a hammer increments a key of its own
-// without a pause, so that a fault always meets writes under way.
-type crowd struct {
+// callerGroup runs the workload of one round. Callers of all protocols share registers and
+// counters. Each hammer increments its own key without a pause, so that a fault always hits
+// writes in flight.
+type callerGroup struct {
 	cluster *cluster
 	round   int
 	history *history.History
 	values  atomic.Int64 // every put writes another value
 
-	stop    context.CancelFunc
+	cancel  context.CancelFunc
 	calling sync.WaitGroup
-	opened  []doors.Door
+	opened  []protocols.Client
 }
 
-// gather sets a crowd going.
-func gather(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*crowd, error) {
-	g := &crowd{cluster: c, round: round, history: history.New()}
-	ctx, g.stop = context.WithCancel(ctx)
+// startCallers starts the workload.
+func startCallers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*callerGroup, error) {
+	g := &callerGroup{cluster: c, round: round, history: history.New()}
+	ctx, g.cancel = context.WithCancel(ctx)
 	for caller := range callers {
 		d, err := g.open(ctx, names[caller%len(names)])
 		if err != nil {
-			g.disperse()
+			g.stop()
 			return nil, err
 		}
 		source := rand.New(rand.NewPCG(r.Uint64(), 0))
@@ -53,9 +53,9 @@ func gather(ctx context.Context, c *cluster, names []string, round int, r *rand.
 	return g, nil
 }
 
-// open opens a door until the crowd disperses.
-func (g *crowd) open(ctx context.Context, name string) (doors.Door, error) {
-	d, err := doors.Open(ctx, name, g.cluster.entry)
+// open returns a client that stop closes.
+func (g *callerGroup) open(ctx context.Context, name string) (protocols.Client, error) {
+	d, err := protocols.Open(ctx, name, g.cluster.entry)
 	if err != nil {
 		return nil, err
 	}
@@ -63,9 +63,9 @@ func (g *crowd) open(ctx context.Context, name string) (doors.Door, error) {
 	return d, nil
 }
 
-// disperse ends all calls.
-func (g *crowd) disperse() {
-	g.stop()
+// stop ends all calls.
+func (g *callerGroup) stop() {
+	g.cancel()
 	g.calling.Wait()
 	for _, d := range g.opened {
 		_ = d.Close() // what it would tell, the calls have told
@@ -73,7 +73,7 @@ func (g *crowd) disperse() {
 }
 
 // call makes one random call after another until ctx ends.
-func (g *crowd) call(ctx context.Context, d doors.Door, r *rand.Rand, caller int) {
+func (g *callerGroup) call(ctx context.Context, d protocols.Client, r *rand.Rand, caller int) {
 	last := memory{}
 	for ctx.Err() == nil {
 		in := g.draw(r, d, last)
@@ -83,9 +83,9 @@ func (g *crowd) call(ctx context.Context, d doors.Door, r *rand.Rand, caller int
 	}
 }
 
-// hammer increments one key until ctx ends. Nobody else does, so its history is
-// short of choices and is judged fast, however long it is.
-func (g *crowd) hammer(ctx context.Context, d doors.Door, caller int, key string) {
+// hammer increments one key until ctx ends. With a single writer, even a long history is fast
+// to check.
+func (g *callerGroup) hammer(ctx context.Context, d protocols.Client, caller int, key string) {
 	for ctx.Err() == nil {
 		if _, err := g.do(d, caller, history.Input{Call: history.Increment, Key: key, Value: 1}); err != nil {
 			time.Sleep(10 * time.Millisecond) // the history has the error; who is refused at once would be so all the time
@@ -93,18 +93,17 @@ func (g *crowd) hammer(ctx context.Context, d doors.Door, caller int, key string
 	}
 }
 
-// do outlives the end of the calling: a call that has begun is heard out.
-func (g *crowd) do(d doors.Door, caller int, in history.Input) (history.Output, error) {
+// do completes a call even if the workload stops meanwhile.
+func (g *callerGroup) do(d protocols.Client, caller int, in history.Input) (history.Output, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	return g.history.Do(ctx, d, caller, in)
 }
 
-// readAll reads every key of the round by every door, as soon as that can be
-// done.
-func (g *crowd) readAll(ctx context.Context, names []string) error {
+// readAll reads every key of the round over every protocol, with retries.
+func (g *callerGroup) readAll(ctx context.Context, names []string) error {
 	for i, name := range names {
-		d, err := doors.Open(ctx, name, g.cluster.entry)
+		d, err := protocols.Open(ctx, name, g.cluster.entry)
 		if err != nil {
 			return err
 		}
@@ -117,7 +116,7 @@ func (g *crowd) readAll(ctx context.Context, names []string) error {
 	return nil
 }
 
-func (g *crowd) readBy(ctx context.Context, d doors.Door, caller int) error {
+func (g *callerGroup) readBy(ctx context.Context, d protocols.Client, caller int) error {
 	for _, key := range keys(g.round) {
 		err := await(ctx, mendTakes, func(context.Context) error {
 			_, err := g.do(d, caller, history.Input{Call: history.Read, Key: key})

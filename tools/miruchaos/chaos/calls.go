@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/tools/internal/history"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // How many keys of each kind a round has.
@@ -14,9 +14,8 @@ const (
 	counters  = 3
 )
 
-// What is called how often. Every value of a register is another one, so that a
-// swap by the version and one by the value are the same. Counters are taken now
-// and then, and begin anew.
+// The frequency of each call. Register values are unique, so a swap by version equals a swap
+// by value. Counters are occasionally taken, which resets them.
 var (
 	registerCalls = []history.Call{
 		history.Read, history.Read, history.Read, history.Put, history.Put, history.Create, history.Create, history.Replace,
@@ -28,8 +27,8 @@ var (
 	}
 )
 
-// draw makes a call up that the door can express.
-func (g *crowd) draw(r *rand.Rand, d doors.Door, last memory) history.Input {
+// draw returns a random call that the protocol supports.
+func (g *callerGroup) draw(r *rand.Rand, d protocols.Client, last memory) history.Input {
 	if r.IntN(3) == 0 {
 		return history.Input{Key: counterKey(g.round, r.IntN(counters)), Call: counterCalls[r.IntN(len(counterCalls))], Value: 1}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Run lets something fail in round after round. It returns Found if the cluster
-// broke a promise, and another error if it could not be put to the test.
+// Run injects one fault per round. It returns Found if the cluster violated a guarantee, and
+// another error if the test could not run.
 func Run(ctx context.Context, c Config) error {
 	fmt.Fprintf(c.Out, "seed %d\n", c.Seed)
 	cluster, err := start(ctx, c)
@@ -29,39 +29,39 @@ func Run(ctx context.Context, c Config) error {
 		if c.InOrder {
 			next = n % len(c.Faults)
 		}
-		round := round{cluster: cluster, doors: c.Doors, number: n + 1, fault: faultNamed(c.Faults[next]).do}
+		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: faultNamed(c.Faults[next]).do}
 		if err := round.run(ctx, r); err != nil {
 			if ctx.Err() == nil {
 				cluster.showLogs()
 			}
 			return fmt.Errorf("round %d, %s: %w", n+1, cmp.Or(round.said, c.Faults[next]), err)
 		}
-		fmt.Fprintf(c.Out, "round %d: %s; %v; whole again after %v\n", n+1, round.said, round.counts.all(), round.mended.Round(10*time.Millisecond))
+		fmt.Fprintf(c.Out, "round %d: %s; %v; recovered after %v\n", n+1, round.said, round.counts.all(), round.mended.Round(10*time.Millisecond))
 		sum.add(round.counts)
 	}
-	for _, door := range c.Doors {
-		if sum[door].Acknowledged == 0 {
-			return fmt.Errorf("no write by %s was acknowledged in %s, so nothing is known of it", door, plural.Of(c.Rounds, "round"))
+	for _, protocol := range c.Protocols {
+		if sum[protocol].Acknowledged == 0 {
+			return fmt.Errorf("no write by %s was acknowledged in %s, so the protocol was not tested", protocol, plural.Of(c.Rounds, "round"))
 		}
-		fmt.Fprintf(c.Out, "by %s: %v\n", door, counts{door: sum[door]}.all())
+		fmt.Fprintf(c.Out, "by %s: %v\n", protocol, counts{protocol: sum[protocol]}.all())
 	}
 	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
 	return nil
 }
 
-// counts says how calls ended, by door.
+// counts holds call outcomes by protocol.
 type counts map[string]history.Counts
 
 func (c counts) add(more counts) {
-	for door, n := range more {
-		sum := c[door]
-		c[door] = history.Counts{
+	for protocol, n := range more {
+		sum := c[protocol]
+		c[protocol] = history.Counts{
 			Acknowledged: sum.Acknowledged + n.Acknowledged, Unknown: sum.Unknown + n.Unknown, Refused: sum.Refused + n.Refused,
 		}
 	}
 }
 
-// all puts the sum over the doors into words.
+// all formats the sum over all protocols.
 func (c counts) all() string {
 	var sum history.Counts
 	for _, n := range c {
@@ -72,57 +72,57 @@ func (c counts) all() string {
 	return fmt.Sprintf("%s acknowledged, %d unknown, %s refused", plural.Of(sum.Acknowledged, "write"), sum.Unknown, plural.Of(sum.Refused, "call"))
 }
 
-// round is one fault and what came of it.
+// round is one fault and its result.
 type round struct {
-	cluster *cluster
-	doors   []string
-	number  int
-	fault   fault
+	cluster   *cluster
+	protocols []string
+	number    int
+	fault     fault
 
 	said   string
 	counts counts
 	mended time.Duration
 }
 
-// judgeTakes bounds the judging of one key.
-const judgeTakes = 30 * time.Second
+// checkTimeout bounds the linearizability check of one key.
+const checkTimeout = 30 * time.Second
 
 func (n *round) run(ctx context.Context, r *rand.Rand) error {
-	crowd, err := gather(ctx, n.cluster, n.doors, n.number, r)
+	group, err := startCallers(ctx, n.cluster, n.protocols, n.number, r)
 	if err != nil {
 		return err
 	}
-	pass(r, 100, 400)
+	sleepRandom(r, 100, 400)
 	n.said, err = n.fault(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
-		err = crowd.readAll(ctx, n.doors) // while the others still call
+		err = group.readAll(ctx, n.protocols) // while the others still call
 	}
-	crowd.disperse()
+	group.stop()
 	if err == nil {
-		err = crowd.readAll(ctx, n.doors)
+		err = group.readAll(ctx, n.protocols)
 	}
-	n.counts = crowd.history.Counts()
-	if findings := crowd.history.Judge(judgeTakes); len(findings) > 0 {
+	n.counts = group.history.Counts()
+	if findings := group.history.Judge(checkTimeout); len(findings) > 0 {
 		return errors.Join(err, found(findings))
 	}
 	if keys := n.cluster.writtenOnce; err == nil && len(keys) > 0 {
 		err = n.cluster.audit(ctx, auditPrefix, keys)
 	}
 	if err == nil {
-		err = n.cluster.mended(ctx)
+		err = n.cluster.awaitRecovery(ctx)
 	}
 	n.mended = time.Since(began)
 	return err
 }
 
-// found puts findings into words.
+// found describes the histories that failed the check.
 func found(findings []history.Finding) error {
 	var b strings.Builder
 	broken := false
 	for _, f := range findings {
 		if f.Undecided {
-			fmt.Fprintf(&b, "the history of %s was not judged within %v\n", f.Key, judgeTakes)
+			fmt.Fprintf(&b, "the check of the history of %s timed out after %v\n", f.Key, checkTimeout)
 			continue
 		}
 		broken = true

@@ -11,7 +11,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // cluster is the processes under test.
@@ -22,13 +22,13 @@ type cluster struct {
 	stores []*process // in the order of their IDs, from 1
 	router *process
 
-	entry doors.Addrs    // of the router
-	kv    *client.Client // for the writes of faults
+	entry protocols.Addrs // of the router
+	kv    *client.Client  // for the writes of faults
 
 	writtenOnce, ballast []string // acknowledged keys
 }
 
-// Patience.
+// Timeouts.
 const (
 	startTakes = time.Minute
 	mendTakes  = time.Minute
@@ -46,14 +46,14 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
-// mended waits until every store is up and every shard fully replicated.
-func (c *cluster) mended(ctx context.Context) error {
+// awaitRecovery waits until every store is up and every shard fully replicated.
+func (c *cluster) awaitRecovery(ctx context.Context) error {
 	pd, err := c.placement()
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
-	return c.expect(ctx, "the cluster is not whole", func(ctx context.Context) error {
+	return c.expect(ctx, "the cluster has not recovered", func(ctx context.Context) error {
 		s, err := pd.ClusterStatus(ctx)
 		if err != nil {
 			return err
@@ -116,12 +116,12 @@ func (c *cluster) replicaOf(ctx context.Context, r *rand.Rand, key string) (rout
 	return route, store, err
 }
 
-// fatal ends a wait: it will not get better.
+// fatal is an error that await does not retry.
 type fatal struct{ error }
 
 func (f fatal) Unwrap() error { return f.error }
 
-// await asks until the answer is nil, or fatal, or time is up.
+// await polls until success, a fatal error or the timeout.
 func await(ctx context.Context, limit time.Duration, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // Config says what to run.
@@ -20,7 +20,7 @@ type Config struct {
 	InOrder        bool     // the faults take turns and are not drawn
 	RaftLog        string   // as for miruvor-pd
 	WALSync        string   // as for miruvor-pd
-	Doors          []string // by which callers come
+	Protocols      []string // that the callers use
 	Seed           uint64
 	Out            io.Writer // a line for each round
 }
@@ -35,7 +35,7 @@ func (c *Config) Validate() error {
 	}
 	err := cmp.Or(
 		among("--faults", c.Faults, AllFaults()),
-		among("--doors", c.Doors, doors.All()),
+		among("--protocols", c.Protocols, protocols.All()),
 		among("--raft-log", []string{c.RaftLog}, []string{"memory", "disk"}),
 		among("--wal-sync", []string{c.WALSync}, []string{"always", "interval", "never"}),
 	)
@@ -58,7 +58,7 @@ func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) }
 
 func (c *Config) survivesAnyPowerCut() bool { return c.RaftLog == "disk" || c.WALSync == "always" }
 
-// among reports what is named and does not exist.
+// among checks the values of a flag against its choices.
 func among(flag string, named, all []string) error {
 	if len(named) == 0 {
 		return fmt.Errorf("%s: name at least one of %s", flag, strings.Join(all, ", "))
@@ -71,7 +71,7 @@ func among(flag string, named, all []string) error {
 	return nil
 }
 
-// Found is a promise that the cluster has broken.
+// Found is a violation of a guarantee.
 type Found struct{ what string }
 
 func (f Found) Error() string { return f.what }

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A fault does harm and mends it, and says what it did.
+// A fault injects a failure, repairs it and returns a description.
 type fault func(ctx context.Context, c *cluster, r *rand.Rand) (said string, err error)
 
 // class says what a fault needs. Each class needs what those before it do.
@@ -52,7 +52,7 @@ var faults = []namedFault{
 	{"log-gap", ofPower, audited(logGap)},
 }
 
-// AllFaults names all there are. None of them may lose an acknowledged write.
+// AllFaults lists every fault. None may lose an acknowledged write.
 func AllFaults() []string { return faultsUpTo(ofPower) }
 
 // DefaultFaults names those that are quick and work on any machine.
@@ -88,20 +88,19 @@ func kill(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 func pause(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.all())
 	err := signalAll(syscall.SIGSTOP, victims)
-	length := pass(r, 100, 2400)
+	length := sleepRandom(r, 100, 2400)
 	return fmt.Sprintf("stopped %s for %v", names(victims), length), errors.Join(err, signalAll(syscall.SIGCONT, victims))
 }
 
-// alone kills all stores but one and lets them be dead for longer than callers
-// wait. The lonely leaders give up with writes in their logs: whoever waits for
-// them until the end must not hear that they were refused, for they take effect
-// when the others are back.
+// alone kills all stores but one for longer than the callers' timeout. The remaining leaders
+// step down with writes in their logs. These must not be reported as refused, because they
+// take effect when the other stores return.
 func alone(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
 		return "", err
 	}
-	length := pass(r, int(callTimeout.Milliseconds())+500, 1000)
+	length := sleepRandom(r, int(callTimeout.Milliseconds())+500, 1000)
 	return fmt.Sprintf("left %s alone for %v", lonely.name, length), startAll(others)
 }
 
@@ -129,14 +128,14 @@ func startAll(processes []*process) error {
 	return errors.Join(errs...)
 }
 
-// pass lets a random time pass, of which that is the purpose.
-func pass(r *rand.Rand, leastMs, moreMs int) time.Duration {
+// sleepRandom sleeps for a random time.
+func sleepRandom(r *rand.Rand, leastMs, moreMs int) time.Duration {
 	length := time.Duration(leastMs+r.IntN(moreMs)) * time.Millisecond
 	time.Sleep(length) // see above
 	return length
 }
 
-// machine lets one store die with its machine: its log is gone.
+// machine simulates the loss of a machine: it kills a store and deletes its log.
 func machine(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim := c.stores[r.IntN(len(c.stores))]
 	if err := victim.kill(); err != nil {
@@ -145,28 +144,26 @@ func machine(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := victim.loseLog(); err != nil {
 		return "", err
 	}
-	return "took the log of " + victim.name, startLater(r, []*process{victim})
+	return "deleted the log of " + victim.name, startLater(r, []*process{victim})
 }
 
-// router lets the router die with all that it has under way, and again as soon
-// as it serves, once or twice.
+// router kills the router under load, and once or twice more as soon as it serves.
 func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	times := 1 + r.IntN(3)
 	for range times {
 		if err := c.router.kill(); err != nil {
 			return "", err
 		}
-		pass(r, 0, 300)
+		sleepRandom(r, 0, 300)
 		if err := c.router.start(); err != nil {
 			return "", err
 		}
-		pass(r, 200, 600)
+		sleepRandom(r, 200, 600)
 	}
 	return fmt.Sprintf("killed the router, %s", plural.Of(times, "time")), nil
 }
 
-// transfer has leaders hand over, for a while one shard after another. Nothing
-// dies, so nobody may be told of it.
+// transfer moves the leadership of one shard after another. Clients must not notice.
 func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	pd, err := c.placement()
 	if err != nil {
@@ -178,32 +175,30 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		_, err := pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{
 			Shard: uint64(1 + r.IntN(c.config.Shards)), Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
 		})
-		if err == nil { // else it is being moved already, or nobody is fit to lead it
+		if err == nil { // otherwise it is already moving, or has no eligible target
 			handed++
 		}
-		pass(r, 5, 30)
+		sleepRandom(r, 5, 30)
 	}
 	return fmt.Sprintf("had %s hand over", plural.Of(handed, "leader")), nil
 }
 
-// lastWord kills all stores but one, which goes on for a while, dies before the
-// others are back, and comes back when they have gone on without it: what it
-// alone knew must not have been acknowledged. To stop the others would not do:
-// what was sent to them would wait for them in the kernel.
+// lastWord kills all stores but one, kills that one later, and restarts it after the others
+// have moved on. Writes that only it had must not have been acknowledged. Pausing the others
+// would not work: the kernel would buffer their messages.
 func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
 		return "", err
 	}
-	pass(r, 50, 350)
+	sleepRandom(r, 50, 350)
 	err := errors.Join(lonely.kill(), startAll(others))
-	pass(r, 1500, 1000)
+	sleepRandom(r, 1500, 1000)
 	return "left " + lonely.name + " alone and killed it", errors.Join(err, lonely.start())
 }
 
-// amnesia lets two stores agree while the others are dead, takes the log of one
-// and kills the other: what the two had agreed on is in one log, and that is
-// away while the others come back.
+// amnesia lets two stores commit while the others are down, then deletes the log of one and
+// kills the other. The only copy of these entries is offline when the others return.
 func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) < 3 {
 		return machine(ctx, c, r)
@@ -213,10 +208,10 @@ func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := killAll(ignorant); err != nil {
 		return "", err
 	}
-	pass(r, 50, 350)
+	sleepRandom(r, 50, 350)
 	err := errors.Join(killAll([]*process{forgetful, witness}), forgetful.loseLog(), forgetful.start(), startAll(ignorant))
-	pass(r, 1500, 1000)
-	return fmt.Sprintf("took the log of %s while %s was dead", forgetful.name, witness.name), errors.Join(err, witness.start())
+	sleepRandom(r, 1500, 1000)
+	return fmt.Sprintf("deleted the log of %s while %s was down", forgetful.name, witness.name), errors.Join(err, witness.start())
 }
 
 // blackout lets all stores lose their logs at once. What they had applied is on
@@ -230,13 +225,13 @@ func blackout(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 			return "", err
 		}
 	}
-	return "took the logs of all stores at once", startLater(r, c.stores)
+	return "deleted the logs of all stores at once", startLater(r, c.stores)
 }
 
 // startLater starts processes again, each after a while.
 func startLater(r *rand.Rand, processes []*process) error {
 	for _, p := range processes {
-		pass(r, 0, 500)
+		sleepRandom(r, 0, 500)
 		if err := p.start(); err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // start runs a cluster in a temporary directory and waits until it serves.
@@ -59,7 +59,7 @@ func (c *cluster) plan() error {
 			fmt.Sprint("--log-retain-bytes=", 64<<20), fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
 		c.stores = append(c.stores, p)
 	}
-	c.entry = doors.Addrs{GRPC: addr(), Redis: addr(), HTTP: addr()}
+	c.entry = protocols.Addrs{GRPC: addr(), Redis: addr(), HTTP: addr()}
 	c.router = c.process("router", "miruvor-router", c.entry.GRPC, addr())
 	c.router.flags("--redis-addr="+c.entry.Redis, "--http-addr="+c.entry.HTTP, "--pd="+c.pd.addr)
 	return nil
@@ -96,7 +96,7 @@ func (c *cluster) launch(ctx context.Context) (err error) {
 	if err := c.router.start(); err != nil {
 		return err
 	}
-	if err := c.mended(ctx); err != nil {
+	if err := c.awaitRecovery(ctx); err != nil {
 		return errors.New(err.Error()) // not Found: nothing was promised yet
 	}
 	if c.kv, err = client.Open(ctx, c.entry.GRPC, client.Options{}); err != nil {

@@ -24,7 +24,7 @@ func tornWrites(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err != nil || r.IntN(2) == 0 {
 		return said, err
 	}
-	length := pass(r, 0, 600)
+	length := sleepRandom(r, 0, 600)
 	_, err = c.cutPower(r, victims, disk.LoseSome)
 	return fmt.Sprintf("%s, and again after %v", said, length), err
 }
@@ -72,7 +72,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	pass(r, 200, 100) // every shard applies something behind the gap
+	sleepRandom(r, 200, 100) // every shard applies something behind the gap
 	return c.cutPower(r, []*process{victim}, disk.LoseLogTail)
 }
 

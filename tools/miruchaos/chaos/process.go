@@ -25,7 +25,7 @@ type process struct {
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
 
-// start begins another life.
+// start starts or restarts the process.
 func (p *process) start() (err error) {
 	p.child, err = proc.Start(p.spec)
 	return err
@@ -78,5 +78,5 @@ func (p *process) ended() string {
 	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", p.name, how, proc.Tail(p.spec.Log, 10))
 }
 
-// loseLog takes a store's Raft log away, as the death of its machine does.
+// loseLog deletes a store's Raft log, as a reboot does.
 func (p *process) loseLog() error { return os.RemoveAll(p.logDir) }

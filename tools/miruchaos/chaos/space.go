@@ -35,7 +35,7 @@ func diskFills(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.expectFinding(ctx, victim.dataDir); err != nil {
 		return said, err
 	}
-	pass(r, 100, 400)
+	sleepRandom(r, 100, 400)
 	how, err := fillUntilExit(ctx, victim, 1<<20)
 	if err == nil && !strings.Contains(how, "disk is full") {
 		err = Found{"the store does not say that its disk is full: " + how}

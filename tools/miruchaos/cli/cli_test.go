@@ -22,8 +22,9 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--rounds=0", "--rounds 0: at least one"},
 		{"--faults=flood", "--faults flood: there are kill, pause, alone, machine, transfer, router, last-word, amnesia, blackout"},
-		{"--doors=gopher", "--doors gopher: there are grpc, redis, http"},
-		{"--doors=", "--doors: name at least one"},
+		{"--protocols=gopher", "--protocols gopher: there are grpc, redis, http"},
+		{"--doors=gopher", "gopher: there are grpc, redis, http"},
+		{"--protocols=", "--protocols: name at least one"},
 		{"--stores=0", "at least one of each"},
 		{"--raft-log=tape", "--raft-log tape: there are memory, disk"},
 		{"--faults=power-cut --stores=1", "a power cut may lose writes"},

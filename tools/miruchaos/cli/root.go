@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/miruchaos/chaos"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // Exit codes. Scripts rely on them; miructl gives them the same meaning.
@@ -89,15 +89,16 @@ func newRoot(began *bool) *cobra.Command {
 	})
 	f := root.Flags()
 	f.StringVar(&c.BinDir, "bin", binDir(), "`directory` of the binaries")
-	f.IntVar(&c.Rounds, "rounds", 10, "how `many` times something fails")
+	f.IntVar(&c.Rounds, "rounds", 10, "`number` of faults to inject")
 	f.IntVar(&c.Stores, "stores", 3, "`number` of stores")
 	f.IntVar(&c.Shards, "shards", 16, "`number` of shards")
-	f.StringSliceVar(&c.Faults, "faults", chaos.DefaultFaults(), "what may happen, out of "+strings.Join(chaos.AllFaults(), ", "))
+	f.StringSliceVar(&c.Faults, "faults", chaos.DefaultFaults(), "faults to inject, out of "+strings.Join(chaos.AllFaults(), ", "))
 	f.BoolVar(&c.InOrder, "in-order", false, "take the faults in turn instead of at random")
 	f.StringVar(&c.RaftLog, "raft-log", "memory", "where stores keep the Raft log: memory or disk")
 	f.StringVar(&c.WALSync, "wal-sync", "interval", "`when` stores sync applied state: always, interval or never")
-	f.StringSliceVar(&c.Doors, "doors", doors.All(), "the protocols by which callers come")
-	f.Uint64Var(&c.Seed, "seed", 0, "chooses faults and calls, though not the moment at which they meet (default random)")
+	f.StringSliceVar(&c.Protocols, "protocols", protocols.All(), "client protocols to test")
+	f.Var(f.Lookup("protocols").Value, "doors", "alias of --protocols")
+	f.Uint64Var(&c.Seed, "seed", 0, "random seed for faults and calls; timing is not reproducible (default random)")
 	return root
 }
 

@@ -1,4 +1,4 @@
-package doors
+package protocols
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Door is a protocol's way into a router. It is safe for concurrent use.
-type Door interface {
-	history.Door
+// Client calls a router over one protocol. It is safe for concurrent use.
+type Client interface {
+	history.Client
 	// Can reports whether the protocol can express a call.
 	Can(c history.Call) bool
 	Close() error
@@ -23,8 +23,8 @@ type Addrs struct{ GRPC, Redis, HTTP string }
 // All names all protocols.
 func All() []string { return []string{grpcName, redisName, httpName} }
 
-// Open opens a door. The one of gRPC waits until somebody answers.
-func Open(ctx context.Context, name string, at Addrs) (Door, error) {
+// Open returns a client of the named protocol. For gRPC it waits for the router.
+func Open(ctx context.Context, name string, at Addrs) (Client, error) {
 	switch name {
 	case grpcName:
 		return openGRPC(ctx, at.GRPC)
@@ -33,10 +33,10 @@ func Open(ctx context.Context, name string, at Addrs) (Door, error) {
 	case httpName:
 		return openHTTP(at.HTTP), nil
 	}
-	return nil, fmt.Errorf("door %q: there are %s", name, strings.Join(All(), ", "))
+	return nil, fmt.Errorf("protocol %q: there are %s", name, strings.Join(All(), ", "))
 }
 
-// refused is a failure after which nothing can have happened.
+// refused marks a call that had no effect.
 type refused struct{ cause error }
 
 func (r refused) Error() string        { return r.cause.Error() }
@@ -45,7 +45,7 @@ func (r refused) Is(target error) bool { return target == history.ErrRefused }
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-// shown is what was there, by its value.
+// shown converts a stored value to an output.
 func shown(value []byte, version uint64) (history.Output, error) {
 	n, err := strconv.ParseInt(string(value), 10, 64)
 	return history.Output{Held: true, Value: n, Version: version}, err

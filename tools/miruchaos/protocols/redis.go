@@ -1,4 +1,4 @@
-package doors
+package protocols
 
 import (
 	"context"
@@ -16,16 +16,15 @@ import (
 
 const redisName = "redis"
 
-// redisDoor is a client of Redis that never sends a command twice. A connection
-// that broke leaves open what the router did.
-type redisDoor struct{ client *redis.Client }
+// redisClient never retries a command. A broken connection means an unknown outcome.
+type redisClient struct{ client *redis.Client }
 
-// redisCallers bounds the connections of a door: each call under way has one.
+// redisCallers bounds the connection pool: each call in flight uses one connection.
 const redisCallers = 64
 
-func openRedis(addr string) Door {
+func openRedis(addr string) Client {
 	logging.Disable() // a router that is down is what is meant to happen
-	return redisDoor{redis.NewClient(&redis.Options{
+	return redisClient{redis.NewClient(&redis.Options{
 		Addr: addr, PoolSize: redisCallers,
 		Dialer: dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true,
 		DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -43,14 +42,14 @@ func dial(ctx context.Context, network, addr string) (net.Conn, error) {
 
 const dialTakes = time.Second
 
-func (d redisDoor) Name() string { return redisName }
+func (d redisClient) Name() string { return redisName }
 
 // Can leaves out what Redis has no command for.
-func (d redisDoor) Can(c history.Call) bool { return c != history.Swap }
+func (d redisClient) Can(c history.Call) bool { return c != history.Swap }
 
-func (d redisDoor) Close() error { return d.client.Close() }
+func (d redisClient) Close() error { return d.client.Close() }
 
-func (d redisDoor) Ask(ctx context.Context, in history.Input) (history.Output, error) {
+func (d redisClient) Ask(ctx context.Context, in history.Input) (history.Output, error) {
 	out, err := d.ask(ctx, in)
 	switch {
 	case errors.Is(err, redis.Nil):
@@ -61,7 +60,7 @@ func (d redisDoor) Ask(ctx context.Context, in history.Input) (history.Output, e
 	return out, err
 }
 
-func (d redisDoor) ask(ctx context.Context, in history.Input) (history.Output, error) {
+func (d redisClient) ask(ctx context.Context, in history.Input) (history.Output, error) {
 	value := number(in.Value)
 	switch in.Call {
 	case history.Read:

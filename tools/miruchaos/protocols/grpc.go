@@ -1,4 +1,4 @@
-package doors
+package protocols
 
 import (
 	"context"
@@ -10,22 +10,22 @@ import (
 
 const grpcName = "grpc"
 
-// grpcDoor is the Go client, which sends writes in a session.
-type grpcDoor struct{ kv *client.Client }
+// grpcClient is the Go client, which sends writes in a session.
+type grpcClient struct{ kv *client.Client }
 
-func openGRPC(ctx context.Context, addr string) (Door, error) {
+func openGRPC(ctx context.Context, addr string) (Client, error) {
 	kv, err := client.Open(ctx, addr, client.Options{})
 	if err != nil {
 		return nil, err
 	}
-	return grpcDoor{kv}, nil
+	return grpcClient{kv}, nil
 }
 
-func (d grpcDoor) Name() string          { return grpcName }
-func (d grpcDoor) Can(history.Call) bool { return true }
-func (d grpcDoor) Close() error          { return d.kv.Close() }
+func (d grpcClient) Name() string          { return grpcName }
+func (d grpcClient) Can(history.Call) bool { return true }
+func (d grpcClient) Close() error          { return d.kv.Close() }
 
-func (d grpcDoor) Ask(ctx context.Context, in history.Input) (history.Output, error) {
+func (d grpcClient) Ask(ctx context.Context, in history.Input) (history.Output, error) {
 	out, err := d.ask(ctx, in)
 	if errors.Is(err, client.ErrRefused) {
 		err = refused{err}
@@ -33,7 +33,7 @@ func (d grpcDoor) Ask(ctx context.Context, in history.Input) (history.Output, er
 	return out, err
 }
 
-func (d grpcDoor) ask(ctx context.Context, in history.Input) (history.Output, error) {
+func (d grpcClient) ask(ctx context.Context, in history.Input) (history.Output, error) {
 	key := []byte(in.Key)
 	switch in.Call {
 	case history.Read:

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/history"
-	"github.com/miruvor/miruvor/tools/miruchaos/doors"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// openAll opens all doors of a cluster that nothing happens to.
-func openAll(t *testing.T) []doors.Door {
+// openAll starts a cluster without faults and opens a client for each protocol.
+func openAll(t *testing.T) []protocols.Client {
 	t.Helper()
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
@@ -25,9 +25,9 @@ func openAll(t *testing.T) []doors.Door {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.stop)
-	var opened []doors.Door
-	for _, name := range doors.All() {
-		d, err := doors.Open(context.Background(), name, c.entry)
+	var opened []protocols.Client
+	for _, name := range protocols.All() {
+		d, err := protocols.Open(context.Background(), name, c.entry)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,9 +37,8 @@ func openAll(t *testing.T) []doors.Door {
 	return opened
 }
 
-// Random calls by random doors, one after the other, are answered as one copy
-// of the data would answer them.
-func TestEndToEndAllDoorsLeadToTheSameData(t *testing.T) {
+// Sequential random calls over random protocols are linearizable.
+func TestEndToEndAllProtocolsSeeTheSameData(t *testing.T) {
 	opened := openAll(t)
 	h, r := history.New(), rand.New(rand.NewPCG(1, 1))
 	last := map[string]history.Output{}
@@ -77,7 +76,7 @@ func TestEndToEndAllDoorsLeadToTheSameData(t *testing.T) {
 	}
 }
 
-// Every call that a door can express holds at least once and fails once.
+// Every condition that a protocol supports holds at least once and fails once.
 func TestEndToEndConditionsHoldAndFail(t *testing.T) {
 	for _, d := range openAll(t) {
 		key := "conditions of " + d.Name()

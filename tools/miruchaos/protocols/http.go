@@ -1,4 +1,4 @@
-package doors
+package protocols
 
 import (
 	"bytes"
@@ -19,22 +19,21 @@ import (
 
 const httpName = "http"
 
-// httpDoor speaks HTTP as docs/http.md tells. The transport sends writes again
-// only if nothing of them had left.
-type httpDoor struct {
+// httpClient uses the HTTP API. The transport retries a write only if none of it was sent.
+type httpClient struct {
 	client *http.Client
 	base   string
 }
 
 const (
-	// httpCallers bounds the connections that a door keeps.
+	// httpCallers bounds the connection pool.
 	httpCallers = 64
 	// maxAnswer bounds an answer: values are numbers.
 	maxAnswer = 64 << 10
 )
 
-func openHTTP(addr string) Door {
-	return httpDoor{
+func openHTTP(addr string) Client {
+	return httpClient{
 		client: &http.Client{Transport: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: dialTakes}).DialContext,
 			MaxIdleConnsPerHost: httpCallers, IdleConnTimeout: time.Minute, DisableCompression: true,
@@ -43,15 +42,15 @@ func openHTTP(addr string) Door {
 	}
 }
 
-func (d httpDoor) Name() string          { return httpName }
-func (d httpDoor) Can(history.Call) bool { return true }
+func (d httpClient) Name() string          { return httpName }
+func (d httpClient) Can(history.Call) bool { return true }
 
-func (d httpDoor) Close() error {
+func (d httpClient) Close() error {
 	d.client.CloseIdleConnections()
 	return nil
 }
 
-func (d httpDoor) Ask(ctx context.Context, in history.Input) (history.Output, error) {
+func (d httpClient) Ask(ctx context.Context, in history.Input) (history.Output, error) {
 	r, err := d.request(ctx, in)
 	if err != nil {
 		return history.Output{}, refused{err}
@@ -76,7 +75,7 @@ func (d httpDoor) Ask(ctx context.Context, in history.Input) (history.Output, er
 }
 
 // request writes a call.
-func (d httpDoor) request(ctx context.Context, in history.Input) (*http.Request, error) {
+func (d httpClient) request(ctx context.Context, in history.Input) (*http.Request, error) {
 	path, ask := d.base+"/v1/kv/"+url.PathEscape(in.Key), url.Values{}
 	method, body := http.MethodPut, number(in.Value)
 	switch in.Call {
@@ -124,8 +123,8 @@ func batchOf(in history.Input) []byte {
 	return fmt.Appendf(nil, `{"operations":[{"op":"put","key":%q,"value":"%d","if_value":"%d"}]}`, in.Key, in.Value, in.From)
 }
 
-// said is any JSON that the door answers with.
-type said struct {
+// responseBody holds the fields of any JSON response.
+type responseBody struct {
 	Found    *bool  `json:"found"`
 	Applied  *bool  `json:"applied"`
 	Existed  bool   `json:"existed"`
@@ -135,7 +134,7 @@ type said struct {
 		Value   string `json:"value"`
 		Version uint64 `json:"version,string"`
 	} `json:"previous"`
-	Answers []said         `json:"answers"`
+	Answers []responseBody `json:"answers"`
 	Error   *failureAnswer `json:"error"`
 }
 
@@ -144,9 +143,9 @@ type failureAnswer struct{ Kind, Reason, Message string }
 
 func (f *failureAnswer) Error() string { return fmt.Sprintf("%s %s: %s", f.Kind, f.Reason, f.Message) }
 
-// outputOf reads an answer. One that is none leaves open what was done.
+// outputOf parses a response. A malformed one means an unknown outcome.
 func outputOf(in history.Input, body []byte) (history.Output, error) {
-	var s said
+	var s responseBody
 	if err := json.Unmarshal(body, &s); err != nil {
 		return history.Output{}, fmt.Errorf("%w: %q", err, body)
 	}
@@ -179,7 +178,7 @@ func outputOf(in history.Input, body []byte) (history.Output, error) {
 	return out, nil
 }
 
-// unsent tells a router that could not be reached from one that was lost.
+// unsent distinguishes a failed dial from a broken connection.
 func unsent(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {

@@ -1,4 +1,4 @@
-package doors
+package protocols
 
 import (
 	"errors"
@@ -17,9 +17,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // Who cannot be reached has done nothing; who took a call and was lost may have
 // done it; and what is said in a failure counts.
-func TestWhatFailuresMean(t *testing.T) {
+func TestFailuresAreClassified(t *testing.T) {
 	silent := listen(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }) // takes a byte and hangs up
-	nobody := listen(t, nil)
+	closedPort := listen(t, nil)
 	redisSays := func(text string) string {
 		return listen(t, func(c net.Conn) {
 			answers := []string{"-ERR unknown command 'HELLO'\r\n", "-" + text + "\r\n"}
@@ -38,12 +38,12 @@ func TestWhatFailuresMean(t *testing.T) {
 		return strings.TrimPrefix(s.URL, "http://")
 	}
 	for _, test := range []struct {
-		name    string
-		door    Door
-		refused bool
+		name     string
+		protocol Client
+		refused  bool
 	}{
-		{"redis, nobody there", openRedis(nobody), true},
-		{"http, nobody there", openHTTP(nobody), true},
+		{"redis, no server", openRedis(closedPort), true},
+		{"http, no server", openHTTP(closedPort), true},
 		{"redis, hung up", openRedis(silent), false},
 		{"http, hung up", openHTTP(silent), false},
 		{"redis, unknown", openRedis(redisSays("UNKNOWN who knows")), false},
@@ -54,11 +54,11 @@ func TestWhatFailuresMean(t *testing.T) {
 		{"http, refused in a batch", openHTTP(httpSays(200, `{"applied":true,"answers":[{"error":{"kind":"refused","reason":"NO_QUORUM"}}]}`)), true},
 		{"http, no answer of ours", openHTTP(httpSays(502, `bad gateway`)), false},
 	} {
-		_, err := test.door.Ask(t.Context(), history.Input{Call: history.Put, Key: "k", Value: 1})
+		_, err := test.protocol.Ask(t.Context(), history.Input{Call: history.Put, Key: "k", Value: 1})
 		if err == nil || errors.Is(err, history.ErrRefused) != test.refused {
 			t.Errorf("%s: %v", test.name, err)
 		}
-		_ = test.door.Close()
+		_ = test.protocol.Close()
 	}
 }
 

@@ -1,0 +1,6 @@
+// Package protocols makes the calls of a history through the Go client (grpc.go), a Redis
+// client (redis.go) and plain HTTP (http.go).
+//
+// Each client classifies a failure as refused or as an unknown outcome. Only the Go client
+// retries, within its session.
+package protocols
