@@ -34,7 +34,7 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 		Format: result.Format, Version: version.Release() + " " + version.Commit(),
 		Started: begin.UTC().Truncate(time.Second), Machine: result.ThisMachine(), Notes: missing,
 	}
-	b.lay(all)
+	b.initCells(all)
 	for round := range c.Rounds {
 		for i := range all {
 			if err := b.measure(ctx, round, all[(round+i)%len(all)]); err != nil {
@@ -55,8 +55,8 @@ type bench struct {
 	cells map[cellKey]*result.Cell
 }
 
-// lay makes an empty cell for each job, in the order of the report.
-func (b *bench) lay(all []contender) {
+// initCells makes an empty cell for each job, in the order of the report.
+func (b *bench) initCells(all []contender) {
 	for _, one := range all {
 		for _, j := range one.jobs() {
 			cell := &result.Cell{System: j.system, Work: j.work, Callers: j.callers}
@@ -79,7 +79,7 @@ func (b *bench) measure(ctx context.Context, round int, one contender) error {
 		r, err := b.job(ctx, running, j, i == 0)
 		b.clock.jobs--
 		if errors.Is(err, errNotServed) {
-			b.note("%s was not measured: this build has no door for it.", j.system)
+			b.note("%s was not measured: this build does not serve its protocol.", j.system)
 			continue
 		}
 		if err != nil {
@@ -93,8 +93,8 @@ func (b *bench) measure(ctx context.Context, round int, one contender) error {
 	return nil
 }
 
-// errNotServed says that a cluster does not speak with a target's clients.
-var errNotServed = errors.New("nobody serves it")
+// errNotServed means that a cluster does not serve a target's protocol.
+var errNotServed = errors.New("the protocol is not served")
 
 // note says something once.
 func (b *bench) note(format string, args ...any) {

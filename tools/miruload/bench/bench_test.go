@@ -77,11 +77,11 @@ func TestOnlyWhatWasAskedForIsMeasured(t *testing.T) {
 	}
 }
 
-// lay must give every job a cell of its own, or rounds of two loads would mix.
+// initCells must give every job a cell of its own, or rounds of two loads would mix.
 func TestEveryLoadHasItsCell(t *testing.T) {
 	b := &bench{out: &result.Bench{}, cells: map[cellKey]*result.Cell{}}
 	all := contenders(Config{})
-	b.lay(all)
+	b.initCells(all)
 	jobs := 0
 	for _, one := range all {
 		jobs += len(one.jobs())
@@ -126,7 +126,7 @@ func TestTargetsAreJudged(t *testing.T) {
 
 // A Miruvor that answers nothing costs nothing, and its slowest answer took no
 // time: it has met no target for that.
-func TestWhatAnswersNothingMeetsNoTarget(t *testing.T) {
+func TestARunWithoutResponsesMeetsNoTarget(t *testing.T) {
 	none := func(system string) *result.Cell {
 		return &result.Cell{System: system, Work: Put, Callers: Many, Rounds: []*result.Run{{Latency: map[string]result.Latency{result.All: {}}}}}
 	}

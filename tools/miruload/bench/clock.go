@@ -2,8 +2,8 @@ package bench
 
 import "time"
 
-// What a contender's start, filling and end take, and what a job takes beside
-// its window. Guesses: the window of what is left is found anew for each job.
+// Estimated overhead per contender (start, fill, stop) and per job. Errors do not add up,
+// because the window is recomputed for each job.
 const (
 	overhead = 8 * time.Second
 	warmup   = 1500 * time.Millisecond
@@ -17,7 +17,7 @@ const (
 	maxWindow = 15 * time.Second
 )
 
-// clock deals out the budget.
+// clock divides the time budget among the jobs.
 type clock struct {
 	deadline time.Time
 	starts   int // of contenders, still to come

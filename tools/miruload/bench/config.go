@@ -32,7 +32,7 @@ type Config struct {
 	Keys uint64
 	// KeyBytes and ValueBytes are the sizes. Default 16 and 100.
 	KeyBytes, ValueBytes int
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

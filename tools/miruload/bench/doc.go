@@ -1,9 +1,7 @@
-// Package bench measures Miruvor beside its peers: the same loads on clusters
-// of three replicas on this machine.
+// Package bench compares Miruvor with its peers, on local clusters of three replicas. Systems
+// and workloads are in plan.go, performance goals in targets.go.
 //
-// In every round each system is started afresh, filled, measured and stopped
-// before the next one starts, so that nobody pays for a neighbour's heartbeats.
-// The order turns from round to round. Peers run with the settings that their
-// users run them with, and where there is a choice, with the one that is
-// kinder to the peer.
+// Each round starts, fills, measures and stops one system at a time, so that they do not
+// disturb each other. The order rotates between rounds. Peers use their usual settings and,
+// given a choice, the one that favours them.
 package bench

@@ -24,7 +24,7 @@ const (
 	BaseUnary     = "Base, unary gRPC"
 )
 
-// What is measured: these works, with these callers.
+// The workloads and caller counts.
 const (
 	Put = "put"
 	Get = "get"
@@ -36,15 +36,15 @@ const (
 	Many = 256
 )
 
-// contender is a cluster and the ways it is asked.
+// contender is a cluster and its client variants.
 type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
-	ways  []way
+	ways  []variant
 }
 
-// way is one client's way to ask.
-type way struct {
+// variant is one client configuration.
+type variant struct {
 	system      string
 	target      string
 	connections int
@@ -63,14 +63,14 @@ func contenders(c Config) []contender {
 	}
 	all := []contender{
 		build("miruvor", c.BinDir, MiruvorStream, MiruvorUnary,
-			way{system: MiruvorRedis, target: "miruvor-redis", connections: 1, works: []string{Put, Get}},
-			way{system: MiruvorHTTP, target: "miruvor-http", connections: 1, works: []string{Put, Get}}),
+			variant{system: MiruvorRedis, target: "miruvor-redis", connections: 1, works: []string{Put, Get}},
+			variant{system: MiruvorHTTP, target: "miruvor-http", connections: 1, works: []string{Put, Get}}),
 		{
 			name: "miruvor-settings",
 			start: func(ctx context.Context) (*cluster.Cluster, error) {
 				return cluster.Miruvor(ctx, c.BinDir, "--raft-log=disk", "--reads-lease")
 			},
-			ways: []way{
+			ways: []variant{
 				{system: MiruvorDisk, target: "miruvor", connections: 1, works: []string{Put}},
 				{system: MiruvorLease, target: "miruvor", connections: 1, works: []string{Get}},
 			},
@@ -78,7 +78,7 @@ func contenders(c Config) []contender {
 		{
 			name:  "etcd",
 			start: func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Etcd(ctx, c.Etcd) },
-			ways: []way{
+			ways: []variant{
 				{system: Etcd, target: "etcd", connections: grpcConnections, works: []string{Put, Get}},
 				{system: EtcdLeader, target: "etcd", connections: grpcConnections, first: true, works: []string{Put, Get}},
 			},
@@ -86,12 +86,12 @@ func contenders(c Config) []contender {
 		{
 			name:  "redis-everysec",
 			start: redis("everysec"),
-			ways:  []way{{system: RedisEverysec, target: "redis", connections: 1, wait: 1, works: []string{Put, Get}}},
+			ways:  []variant{{system: RedisEverysec, target: "redis", connections: 1, wait: 1, works: []string{Put, Get}}},
 		},
 		{
 			name:  "redis-always",
 			start: redis("always"),
-			ways:  []way{{system: RedisAlways, target: "redis", connections: 1, wait: 1, works: []string{Put}}},
+			ways:  []variant{{system: RedisAlways, target: "redis", connections: 1, wait: 1, works: []string{Put}}},
 		},
 	}
 	if c.Beside != "" {
@@ -101,11 +101,11 @@ func contenders(c Config) []contender {
 }
 
 // build is a Miruvor whose binaries lie in a directory.
-func build(name, binDir, stream, unary string, more ...way) contender {
+func build(name, binDir, stream, unary string, more ...variant) contender {
 	return contender{
 		name:  name,
 		start: func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Miruvor(ctx, binDir) },
-		ways: append([]way{
+		ways: append([]variant{
 			{system: stream, target: "miruvor", connections: 1, works: []string{Put, Get}},
 			{system: unary, target: "miruvor-unary", connections: grpcConnections, works: []string{Put, Get}},
 		}, more...),
@@ -123,7 +123,7 @@ func ContenderNames() []string {
 
 // job is one cell to be measured.
 type job struct {
-	way
+	variant
 	work    string
 	callers int
 }
@@ -141,7 +141,7 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 	return all
 }
 
-// key tells a job from all others.
+// key identifies a job.
 func (j job) key() cellKey { return cellKey{j.system, j.work, j.callers} }
 
 type cellKey struct {

@@ -9,10 +9,10 @@ import (
 
 // The rate is that of the last ten seconds, and ends with the load.
 func TestTheRateOfTheLoadOverTime(t *testing.T) {
-	var seen []moment
+	var seen []sample
 	for s := range 60 {
 		loaded := uint64(min(s, 30)) * 1000 // 1,000 keys a second for half a minute
-		seen = append(seen, moment{at: time.Duration(s) * time.Second, loaded: loaded, stores: []int64{1 << 20, 2 << 20}, disk: int64(loaded)})
+		seen = append(seen, sample{at: time.Duration(s) * time.Second, loaded: loaded, stores: []int64{1 << 20, 2 << 20}, disk: int64(loaded)})
 	}
 	rate := charts(seen)[0].Lines[0].Points
 	if first := rate[0]; first.X != 1 || first.Y != 1000 {
@@ -43,7 +43,7 @@ func TestFilesAreSummedAndForgotten(t *testing.T) {
 	if sum := bytesBelow(dir); sum != 1500 {
 		t.Errorf("%d bytes", sum)
 	}
-	if err := forgetPages(dir); err != nil {
+	if err := dropPageCache(dir); err != nil {
 		t.Error(err)
 	}
 	if sum := bytesBelow(filepath.Join(dir, "none")); sum != 0 {

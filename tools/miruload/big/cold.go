@@ -8,10 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forgetPages makes the system forget what it holds of the files below a
-// directory, so that the next reads come from the disk. What is not written
-// back yet stays, so it is written first.
-func forgetPages(dir string) error {
+// dropPageCache evicts the files below a directory from the page cache. It syncs them first,
+// because dirty pages cannot be evicted.
+func dropPageCache(dir string) error {
 	unix.Sync()
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

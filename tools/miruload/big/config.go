@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Config says how much there is to be and how long to look at it.
+// Config sets the size of the data and the measurement window.
 type Config struct {
 	// BinDir holds miructl and the daemons. Required.
 	BinDir string
@@ -18,7 +18,7 @@ type Config struct {
 	Callers int
 	// Window is how long reads and scans are measured. Default 30 s.
 	Window time.Duration
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

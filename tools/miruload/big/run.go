@@ -49,7 +49,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	return r.study(), nil
 }
 
-// run is a Run under way, and what came of it so far.
+// run holds the state and results of Run.
 type run struct {
 	Config
 	cluster *cluster.Cluster
@@ -72,8 +72,7 @@ type span struct {
 
 func (r *run) since() time.Duration { return time.Since(r.watcher.began) }
 
-// open connects anew: what waits for a store that was killed does not hold up
-// the next phase.
+// open makes a new connection, so that calls to a killed store do not delay the next phase.
 func (r *run) open(ctx context.Context) (target.KV, error) {
 	return target.Open(ctx, "miruvor", target.Options{Endpoints: r.cluster.Endpoints("miruvor"), Callers: r.Callers})
 }
@@ -145,7 +144,7 @@ func (r *run) restart(ctx context.Context) error {
 		if err := r.cluster.Kill(ctx, s.ID); err != nil {
 			return err
 		}
-		if err := forgetPages(s.DataDir); err != nil {
+		if err := dropPageCache(s.DataDir); err != nil {
 			return err
 		}
 	}
@@ -162,7 +161,7 @@ func (r *run) restart(ctx context.Context) error {
 	return errors.Join(err, errors.Join(errs...))
 }
 
-// everyShard is how many keys are asked for to meet all shards surely.
+// everyShard is enough keys to reach all shards.
 const everyShard = 512
 
 // answered waits until reads all over the key space are answered: the router

@@ -11,17 +11,17 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// study lays out what the phases came to.
+// study builds the report of the phases.
 func (r *run) study() *result.Study {
-	seen := r.watcher.moments()
+	seen := r.watcher.samples()
 	return &result.Study{
 		Format: result.Format, Version: version.Release() + " " + version.Commit(),
 		Started: r.watcher.began.UTC().Truncate(time.Second), Seconds: r.since().Seconds(), Machine: result.ThisMachine(),
 		Title: report.Count(float64(r.Keys)) + " keys on three stores",
 		Intro: []string{
 			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %s of the Go client. Each key is kept three times.", r.KeyBytes, r.ValueBytes, plural.Of(r.Callers, "caller")),
-			"The keys are loaded in an order that is no order of keys; all stores are killed at once and started again, and what the system held of their files is forgotten; " +
-				"keys are read at random; the whole is scanned in key order, as far as the time goes.",
+			"The keys are loaded in random order; all stores are killed at once and restarted with a cold page cache; " +
+				"keys are read at random, then scanned in key order until the window ends.",
 			"Phases: " + r.when() + ".",
 		},
 		Tables: []result.Table{r.figures(seen)},
@@ -40,7 +40,7 @@ func (r *run) when() string {
 	return text
 }
 
-func (r *run) figures(seen []moment) result.Table {
+func (r *run) figures(seen []sample) result.Table {
 	reads := r.reads.Latency[result.All]
 	t := result.Table{Title: "Figures", Header: []string{"what", "figure"}, Numbers: 1}
 	add := func(what, figure string) { t.Rows = append(t.Rows, []string{what, figure}) }
@@ -67,7 +67,7 @@ func (r *run) figures(seen []moment) result.Table {
 }
 
 // charts draw what the watcher saw. Rates are of ten seconds.
-func charts(seen []moment) []result.Chart {
+func charts(seen []sample) []result.Chart {
 	const mib = 1 << 20
 	rate := result.Chart{Title: "Keys loaded per second, over time", X: "seconds", Y: "keys per second"}
 	memory := result.Chart{Title: "Memory over time", X: "seconds", Y: "MiB resident"}

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// moment is what the watcher saw at once.
-type moment struct {
+// sample is one measurement of the watcher.
+type sample struct {
 	at     time.Duration // since the begin
 	loaded uint64        // keys
 	stores []int64       // resident bytes of each store that runs
@@ -21,14 +21,14 @@ type moment struct {
 	disk   int64 // bytes of all data directories
 }
 
-// watcher looks at a cluster again and again.
+// watcher samples a cluster periodically.
 type watcher struct {
 	cluster *cluster.Cluster
 	began   time.Time
 	loaded  atomic.Uint64
 
 	mu   sync.Mutex
-	seen []moment
+	seen []sample
 }
 
 const watchEvery = time.Second
@@ -50,15 +50,15 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-func (w *watcher) look() (moment, error) {
+func (w *watcher) look() (sample, error) {
 	ready, err := w.cluster.Ready()
 	if err != nil {
-		return moment{}, err
+		return sample{}, err
 	}
-	m := moment{at: time.Since(w.began), loaded: w.loaded.Load()}
+	m := sample{at: time.Since(w.began), loaded: w.loaded.Load()}
 	samples, err := usage.Take(ready.Processes())
 	if err != nil {
-		return moment{}, err
+		return sample{}, err
 	}
 	for _, s := range samples {
 		switch s.Kind {
@@ -74,8 +74,8 @@ func (w *watcher) look() (moment, error) {
 	return m, nil
 }
 
-// moments is all that was seen so far.
-func (w *watcher) moments() []moment {
+// samples returns all measurements so far.
+func (w *watcher) samples() []sample {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.seen[:len(w.seen):len(w.seen)]

@@ -29,7 +29,7 @@ func newBench() *cobra.Command {
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure Miruvor beside etcd and Redis on this machine",
+		Short: "Compare Miruvor with etcd and Redis on this machine",
 		Long: `Starts clusters of three replicas one after another, puts the same loads on
 each, and writes a report. It needs the binaries of make build beside it, and
 leaves out peers whose servers it does not find.`,
@@ -51,9 +51,9 @@ func (f *benchFlags) add(s *pflag.FlagSet) {
 	s.StringVar(&c.Etcd, "etcd", "etcd", "etcd's server `binary`")
 	s.StringVar(&c.Redis, "redis", "redis-server", "Redis's server `binary`")
 	s.StringSliceVar(&c.Only, "only", nil, "measure only these: "+strings.Join(bench.ContenderNames(), ", "))
-	s.DurationVar(&c.Budget, "budget", 15*time.Minute, "how long the whole may take")
+	s.DurationVar(&c.Budget, "budget", 15*time.Minute, "time limit of the whole benchmark")
 	s.IntVar(&c.Rounds, "rounds", 0, "how often each load is measured (default 3, or 1 if the budget is below 5 minutes)")
-	s.Uint64Var(&c.Keys, "keys", 100_000, "keys that are there before a load begins")
+	s.Uint64Var(&c.Keys, "keys", 100_000, "number of keys to preload")
 	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key")
 	s.IntVar(&c.ValueBytes, "value-size", 100, "`bytes` of a value")
 	s.BoolVar(&f.require, "require", false, "end with exit code 6 if a target was missed")

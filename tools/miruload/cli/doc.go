@@ -1,3 +1,3 @@
-// Package cli is the command line of miruload: flags, the order of things, and
-// exit codes.
+// Package cli is the command line of miruload, one file per command. Register commands and
+// exit codes in root.go.
 package cli

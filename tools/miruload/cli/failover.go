@@ -19,9 +19,9 @@ func newFailover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "failover",
 		Short: "Measure how long shards cannot be written when a leader dies",
-		Long: `Starts a cluster of three stores and puts writes on it. Again and again the store
-that leads most shards is killed, or with --planned told to stop, and started
-again. The report says how long each of its shards was away.`,
+		Long: `Starts a cluster of three stores under write load. Each round kills the store that
+leads most shards (or stops it gracefully, with --planned) and restarts it. The
+report shows how long each of its shards was unavailable.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.Out = cmd.ErrOrStderr()
@@ -33,13 +33,13 @@ again. The report says how long each of its shards was away.`,
 	s := cmd.Flags()
 	s.StringVar(&dir, "dir", "bench", "`directory` that the report is written to")
 	s.StringVar(&c.BinDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
-	s.IntVar(&c.Rounds, "rounds", 100, "how often a store is taken away")
-	s.BoolVar(&c.Planned, "planned", false, "stop the store in good order instead of killing it")
-	s.IntVar(&c.Callers, "callers", 64, "callers that write all over the key space meanwhile")
+	s.IntVar(&c.Rounds, "rounds", 100, "number of failovers")
+	s.BoolVar(&c.Planned, "planned", false, "stop the store gracefully instead of killing it")
+	s.IntVar(&c.Callers, "callers", 64, "number of background writers")
 	return cmd
 }
 
-// study makes one and writes its reports, files that differ in their endings.
+// study runs a study and writes its report in each format.
 func study(ctx context.Context, out io.Writer, files string, binDir *string, how func(context.Context) (*result.Study, error)) error {
 	if *binDir == "" {
 		self, err := os.Executable()

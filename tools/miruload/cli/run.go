@@ -44,7 +44,7 @@ func newRun() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Put one load on one store",
+		Short: "Run one workload against one target",
 		Long: `Fills the store with keys, lets the load run for a while, and measures.
 
 Without --rate it is a closed loop: each caller sends its next operation when
@@ -65,8 +65,8 @@ An interrupted run reports what it has measured and verified so far.`,
 
 func (f *runFlags) add(s *pflag.FlagSet) {
 	c := &f.load
-	s.StringVar(&f.target, "target", "miruvor", "what is loaded: "+strings.Join(target.Names(), ", "))
-	s.StringSliceVar(&f.endpoints, "endpoints", nil, "`addresses` of the servers, with commas between (default those of --ready-file, else localhost:7400)")
+	s.StringVar(&f.target, "target", "miruvor", "system under test: "+strings.Join(target.Names(), ", "))
+	s.StringSliceVar(&f.endpoints, "endpoints", nil, "comma-separated server `addresses` (default those of --ready-file, else localhost:7400)")
 	s.IntVar(&f.connections, "connections", 1, "client connections, shared by the callers evenly")
 	s.IntVar(&f.wait, "wait", 0, "with redis: `replicas` that each write waits for")
 	s.StringVar(&f.tls.CA, "tls-ca", "", "PEM `file` of the authority that signed the servers' certificates")
@@ -75,17 +75,17 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 
 	s.StringVar(&c.Mix, "mix", "get", "get, put, ycsb-a to ycsb-f, or `weights` such as read=9,update=1 (read, update, insert, scan, rmw)")
 	s.StringVar(&c.Distribution, "distribution", "", "which keys: uniform, zipfian or latest (default that of the mix)")
-	s.Uint64Var(&c.Keys, "keys", 100_000, "keys that are there before the load begins")
+	s.Uint64Var(&c.Keys, "keys", 100_000, "number of keys to preload")
 	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key")
 	s.IntVar(&c.ValueBytes, "value-size", 100, "`bytes` of a value")
-	s.Uint64Var(&c.Seed, "seed", 1, "chooses keys and operations; the same seed asks for the same")
+	s.Uint64Var(&c.Seed, "seed", 1, "random seed for keys and operations")
 	s.BoolVar(&f.skipFill, "skip-fill", false, "do not write the keys first: they are there from an earlier run")
 
-	s.IntVar(&c.Callers, "callers", 64, "callers at the same time")
+	s.IntVar(&c.Callers, "callers", 64, "number of concurrent callers")
 	s.Float64Var(&c.Rate, "rate", 0, "`operations` due per second; 0 is a closed loop")
 	s.DurationVar(&c.Warmup, "warmup", 2*time.Second, "how long the load runs before it is measured")
 	s.DurationVar(&c.Duration, "duration", 10*time.Second, "how long it is measured")
-	s.DurationVar(&c.Timeout, "timeout", 10*time.Second, "bound of one operation")
+	s.DurationVar(&c.Timeout, "timeout", 10*time.Second, "timeout of one operation")
 	s.BoolVar(&c.Verify, "verify", false, "check every read against what was acknowledged")
 
 	s.IntSliceVar(&f.serverPIDs, "server-pids", nil, "process `ids` of all servers, whose CPU time is measured")

@@ -33,7 +33,7 @@ keys, one of these at a time.`,
 	s.StringVar(&dir, "dir", "bench", "`directory` that the report is written to")
 	s.StringVar(&c.BinDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
 	s.StringSliceVar(&c.Only, "only", nil, "vary only these: "+strings.Join(sweep.Names(), ", "))
-	s.IntVar(&c.Most, "most", 0, "leave out what is greater than this `number`; 0 leaves out nothing")
+	s.IntVar(&c.Most, "most", 0, "skip points above this `number`; 0 skips none")
 	s.IntVar(&c.Rounds, "rounds", 1, "how often each point is measured")
 	s.DurationVar(&c.Window, "window", 4*time.Second, "how long each point is measured")
 	return cmd

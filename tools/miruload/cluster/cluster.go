@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Cluster is a running one. Stop must follow.
+// Cluster is a running cluster. The caller must Stop it.
 type Cluster struct {
 	Processes []usage.Process
 
@@ -21,8 +21,7 @@ type Cluster struct {
 	children  []*proc.Child
 }
 
-// Endpoints lists where the clients of a target connect; none if this cluster
-// does not speak with them.
+// Endpoints lists the addresses for a target, or none if its protocol is not served.
 func (c *Cluster) Endpoints(target string) []string { return c.endpoints(target) }
 
 // everywhere gives all clients the same endpoints.
@@ -63,13 +62,12 @@ const (
 	startTimeout = time.Minute
 	lookEvery    = 50 * time.Millisecond
 
-	// A playground stops its children and removes what they leave; a peer has
-	// nothing that would be missed.
+	// A playground cleans up after its children; a peer needs no graceful stop.
 	playgroundGrace = 15 * time.Second
 	peerGrace       = time.Second
 )
 
-// await asks until the answer is nil, a process ends, or time is up.
+// await polls until success, the exit of a process or the timeout.
 func (c *Cluster) await(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -1,3 +1,3 @@
-// Package cluster starts three-replica clusters on the loopback interface, and
-// reads who serves in those that others started.
+// Package cluster starts three-replica clusters on loopback, one file per system, and reads
+// the ready files of playgrounds.
 package cluster

@@ -58,7 +58,7 @@ func (c *Cluster) etcd(ctx context.Context, binary string) error {
 	})
 }
 
-// etcdLeader asks every server, and is content when all know one leader.
+// etcdLeader fails unless all servers agree on a leader.
 func etcdLeader(ctx context.Context, servers []string) (leader string, err error) {
 	for _, addr := range servers {
 		var status struct {
@@ -78,7 +78,7 @@ func etcdLeader(ctx context.Context, servers []string) (leader string, err error
 		}
 	}
 	if leader == "" {
-		return "", fmt.Errorf("nobody leads %v", servers)
+		return "", fmt.Errorf("no leader among %v", servers)
 	}
 	return leader, nil
 }

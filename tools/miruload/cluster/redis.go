@@ -56,7 +56,7 @@ func (c *Cluster) redis(ctx context.Context, binary, fsync string) error {
 	return c.await(ctx, func(ctx context.Context) error { return replicated(ctx, addr) })
 }
 
-// replicated is content when a write to the master has reached all replicas.
+// replicated succeeds once a write to the master has reached all replicas.
 func replicated(ctx context.Context, addr string) error {
 	master := redis.NewClient(&redis.Options{
 		Addr: addr, PoolSize: 1, MaxRetries: -1, DisableIdentity: true,

@@ -16,7 +16,7 @@ type Config struct {
 	Planned bool
 	// Callers write all over the key space beside the probers. Default 64.
 	Callers int
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

@@ -15,8 +15,7 @@ import (
 // outage is what the probers note while a store is away.
 type outage struct {
 	mu sync.Mutex
-	// began is when the store was told to go. dead is when it surely had gone;
-	// zero until then.
+	// began is when the store was signalled. dead is when its exit was seen, or zero.
 	began, dead time.Time
 	first       map[ident.ShardID]time.Duration // until a write that began when it was dead
 	slowest     map[ident.ShardID]time.Duration // write under way since it began
@@ -107,8 +106,7 @@ func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key 
 	}
 }
 
-// afterError keeps a store that refuses everything from being asked in a spin.
-// What is measured is no finer than this.
+// afterError is the backoff after a failed write. It limits the resolution.
 const afterError = time.Millisecond
 
 func put(ctx context.Context, kv target.KV, key, value []byte) error {

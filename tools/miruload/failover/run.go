@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Run starts a cluster of three stores, harms it in rounds, and stops it.
+// Run starts a cluster of three stores, measures the failovers, and stops it.
 func Run(ctx context.Context, c Config) (*result.Study, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -51,7 +51,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	return r.study(began), nil
 }
 
-// run is a Run under way.
+// run holds the state of Run.
 type run struct {
 	Config
 	cluster *cluster.Cluster
@@ -64,7 +64,7 @@ type run struct {
 	busy   sync.WaitGroup // probers and callers
 }
 
-// round is what one outage came to.
+// round is the result of one outage.
 type round struct {
 	store  ident.StoreID
 	away   map[ident.ShardID]time.Duration // of the shards that the store led
@@ -89,12 +89,12 @@ func (r *run) begin(ctx context.Context) error {
 	if r.pd, err = pd.Open(ready.PDs(), pd.Options{}); err != nil {
 		return err
 	}
-	shards, err := r.settled(ctx)
+	shards, err := r.awaitStable(ctx)
 	if err != nil {
 		return err
 	}
-	// The probers have a connection of their own: what waits for a dead store
-	// in the one of the others does not hold them up.
+	// The probers have their own connection, so that the background load's calls to a dead store
+	// do not delay them.
 	for range 2 {
 		kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: ready.Endpoints("miruvor"), Callers: r.Callers})
 		if err != nil {
@@ -137,7 +137,7 @@ func (r *run) close() {
 
 // round takes the store that leads most shards away and brings it back.
 func (r *run) round(ctx context.Context) (round, error) {
-	shards, err := r.settled(ctx)
+	shards, err := r.awaitStable(ctx)
 	if err != nil {
 		return round{}, err
 	}
@@ -174,10 +174,9 @@ type known struct {
 	leader ident.StoreID
 }
 
-// settled waits until the cluster is whole and every shard is led, and says by
-// whom. Reports are up to a second old, so they must have said the same for
-// longer than that.
-func (r *run) settled(ctx context.Context) (map[ident.ShardID]known, error) {
+// awaitStable waits for full replication and returns the shards with their leaders. Reports
+// are up to a second old, so they must be stable for longer than that.
+func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) {
 	var last map[ident.ShardID]known
 	since := time.Now()
 	err := r.await(ctx, settleTimeout, func(ctx context.Context) error {
@@ -203,7 +202,7 @@ func (r *run) look(ctx context.Context) (map[ident.ShardID]known, error) {
 		return nil, err
 	}
 	if status.StoresUp < status.StoresTotal || status.ShardsFullyReplicated < status.ShardsTotal || len(status.Findings) > 0 {
-		return nil, fmt.Errorf("the cluster is not whole: %v", status)
+		return nil, fmt.Errorf("the cluster has not recovered: %v", status)
 	}
 	list, err := r.pd.ListShards(ctx)
 	if err != nil {
@@ -246,7 +245,7 @@ func busiest(shards map[ident.ShardID]known) (ident.StoreID, []ident.ShardID) {
 	return most, by[most]
 }
 
-// await looks until there is nothing to complain of.
+// await repeats a check until it succeeds.
 func (r *run) await(ctx context.Context, within time.Duration, holds func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -260,7 +259,7 @@ func (r *run) await(ctx context.Context, within time.Duration, holds func(contex
 		select {
 		case <-look.C:
 		case <-ctx.Done():
-			return fmt.Errorf("waited %v in vain: %w", within, errors.Join(err, context.Cause(ctx)))
+			return fmt.Errorf("timed out after %v: %w", within, errors.Join(err, context.Cause(ctx)))
 		}
 	}
 }

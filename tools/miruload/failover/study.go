@@ -13,13 +13,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// What is wanted of the 99th percentile of all shards.
+// Targets for the 99th percentile over all shards.
 const (
 	wantedKilled  = 1500 * time.Millisecond
 	wantedPlanned = 50 * time.Millisecond
 )
 
-// study lays out what the rounds came to.
+// study builds the report of the rounds.
 func (r *run) study(began time.Time) *result.Study {
 	s := &result.Study{
 		Format: result.Format, Version: version.Release() + " " + version.Commit(),
@@ -29,7 +29,7 @@ func (r *run) study(began time.Time) *result.Study {
 	if r.Planned {
 		what, wanted = "Longest write while a store stops", wantedPlanned
 		s.Title = fmt.Sprintf("%d planned stops of a leader under load", len(r.rounds))
-		s.Intro = append(s.Intro, "In each round the store that leads most shards is told to stop (SIGTERM), which gives its leaderships away first. "+
+		s.Intro = append(s.Intro, "In each round the store that leads most shards is stopped (SIGTERM), and transfers its leaderships first. "+
 			"A prober for each of its shards writes without a pause; the figure of a shard is its slowest write that was under way meanwhile.")
 	} else {
 		s.Title = fmt.Sprintf("%s of a leader under load", plural.Of(len(r.rounds), "kill"))
@@ -100,7 +100,7 @@ func (r *run) charts(what string, all []time.Duration) []result.Chart {
 	return []result.Chart{byShare, byRound}
 }
 
-// at is the figure that a share of the sorted ones does not exceed.
+// at returns a quantile of sorted values.
 func at(sorted []time.Duration, share float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0

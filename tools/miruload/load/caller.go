@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// afterError keeps a store that refuses everything from being asked in a spin.
+// afterError is the backoff that prevents a busy loop on errors.
 const afterError = 10 * time.Millisecond
 
 // caller is one goroutine's work.
@@ -26,7 +26,7 @@ type shared struct {
 	config     Config
 	keys       workload.Keys
 	population *workload.Population
-	pace       pace
+	schedule   schedule
 	recorder   *recorder
 	ledger     *ledger // nil if reads are not verified
 	run        uint64
@@ -36,7 +36,7 @@ func (c *caller) work(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		due, late, ok := c.shared.pace.next(ctx, timer)
+		due, late, ok := c.shared.schedule.next(ctx, timer)
 		if !ok {
 			return
 		}
@@ -61,8 +61,7 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, c.shared.config.Timeout)
 	defer cancel()
 	c.missing = false
-	// Made anew for each operation: a client that gave up may still be sending
-	// the last one's.
+	// Allocated per operation: a client that timed out may still be sending the last one.
 	key := c.shared.keys.Key(op.Index)
 	switch op.Kind {
 	case workload.Read:
@@ -119,7 +118,7 @@ func (c *caller) write(ctx context.Context, index uint64, key []byte) error {
 
 func (c *caller) record(op workload.Op, due time.Time, err error) {
 	now := time.Now()
-	counts, done := c.shared.pace.counts(due, now), err == nil && c.shared.pace.holds(now)
+	counts, done := c.shared.schedule.counts(due, now), err == nil && c.shared.schedule.holds(now)
 	if !counts && !done {
 		return
 	}
@@ -148,7 +147,7 @@ func (c *caller) unsent(op workload.Op, due time.Time) {
 	if op.Kind == workload.Insert {
 		c.shared.population.Inserted(op.Index)
 	}
-	if !c.shared.pace.counts(due, now) {
+	if !c.shared.schedule.counts(due, now) {
 		return
 	}
 	c.shared.recorder.note(c.number, func(t *tally) {

@@ -30,7 +30,7 @@ type Config struct {
 	KeyBytes int
 	// ValueBytes is the size of a value. Default 100; at most 4 MiB.
 	ValueBytes int
-	// Seed chooses keys and operations. The same seed asks for the same.
+	// Seed determines the keys and operations.
 	Seed uint64
 
 	// Callers work at the same time. Default 64. In an open loop they bound the
@@ -48,10 +48,9 @@ type Config struct {
 	// Verify checks every read against what was acknowledged. Writes to one key
 	// then wait for each other.
 	Verify bool
-	// Progress hears of every interval as it passes. It may be nil.
+	// Progress, if set, is called after every interval.
 	Progress func(result.Interval)
-	// Filled hears how many more keys Fill has written. It may be nil, and is
-	// called by many goroutines.
+	// Filled, if set, receives the number of keys that Fill just wrote. Calls are concurrent.
 	Filled func(keys int)
 }
 
@@ -92,7 +91,7 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// Validate finds what cannot be done, before anything is.
+// Validate rejects an invalid configuration.
 func (c Config) Validate() error {
 	if _, err := workload.ParseMix(c.Mix); err != nil {
 		return err

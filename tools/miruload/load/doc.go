@@ -3,7 +3,7 @@
 //	Config     what to do
 //	Fill       write the keys that are to be there
 //	Run        callers, a warm-up, a measured window
-//	pace       when the next operation is due: closed or open loop
+//	schedule   when the next operation is due: closed or open loop
 //	recorder   latencies and errors, striped, taken once per interval
 //	ledger     what was acknowledged, to check every read against
 //

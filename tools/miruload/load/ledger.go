@@ -9,17 +9,15 @@ import (
 
 // ledger knows for every key which writes were acknowledged, and judges reads.
 //
-// Writes to one key wait for each other, so that their order is known. A read
-// that begins when write n was acknowledged, or was seen by an earlier read,
-// must see n or a later one. A write of unknown outcome may take effect at any
-// time from then on, but once: who sees what replaced it must not see it again. A
-// refused one must never be seen.
+// Writes to one key are serialized, so their order is known. A read that begins after write n
+// was acknowledged or read must see n or later. A write with an unknown outcome may take
+// effect at any later time, but only once. A refused write must never be seen.
 type ledger struct {
 	run    uint64
 	size   int // of values
 	shards [256]struct {
 		sync.Mutex
-		pages map[uint64]*page
+		pages map[uint64]*keyState
 	}
 
 	mu    sync.Mutex
@@ -31,26 +29,26 @@ const maxExamples = 10
 func newLedger(run uint64, size int) *ledger {
 	l := &ledger{run: run, size: size}
 	for i := range l.shards {
-		l.shards[i].pages = map[uint64]*page{}
+		l.shards[i].pages = map[uint64]*keyState{}
 	}
 	return l
 }
 
-func (l *ledger) page(index uint64) *page {
+func (l *ledger) keyState(index uint64) *keyState {
 	s := &l.shards[index%uint64(len(l.shards))]
 	s.Lock()
 	defer s.Unlock()
 	p := s.pages[index]
 	if p == nil {
-		p = &page{writing: make(chan struct{}, 1)}
+		p = &keyState{writing: make(chan struct{}, 1)}
 		s.pages[index] = p
 	}
 	return p
 }
 
-// beginWrite gives out the next write of a key. Its end must follow.
+// beginWrite numbers the next write of a key. The caller must end it.
 func (l *ledger) beginWrite(index uint64) stamp {
-	p := l.page(index)
+	p := l.keyState(index)
 	p.writing <- struct{}{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,14 +68,14 @@ const (
 )
 
 func (l *ledger) endWrite(s stamp, o outcome) {
-	p := l.page(s.index)
+	p := l.keyState(s.index)
 	defer func() { <-p.writing }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch o {
 	case acknowledged:
 		p.floor = max(p.floor, s.sequence)
-		p.shows(s.sequence, p.began)
+		p.observe(s.sequence, p.began)
 	case repeated:
 		p.floor = max(p.floor, s.sequence)
 		p.mayBeLate(s.sequence, true)
@@ -96,15 +94,15 @@ func (l *ledger) endWrite(s stamp, o outcome) {
 }
 
 // beginRead returns what a read that begins now must see at least.
-func (l *ledger) beginRead(index uint64) glance {
-	p := l.page(index)
+func (l *ledger) beginRead(index uint64) readStart {
+	p := l.keyState(index)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return glance{p.floor, p.ends}
+	return readStart{p.floor, p.ends}
 }
 
 // endRead judges what the read saw.
-func (l *ledger) endRead(index uint64, before glance, value []byte, found bool) {
+func (l *ledger) endRead(index uint64, before readStart, value []byte, found bool) {
 	floor := before.floor
 	l.count(func(v *result.Verify) { v.Reads++ })
 	if !found {
@@ -116,7 +114,7 @@ func (l *ledger) endRead(index uint64, before glance, value []byte, found bool) 
 	s, ok := stampOf(value, l.size)
 	switch {
 	case !ok && floor > 0:
-		l.wrong("key %d: %d bytes that nobody wrote", index, len(value))
+		l.wrong("key %d: %d bytes that no client wrote", index, len(value))
 	case !ok || s.run != l.run && floor == 0:
 		l.count(func(v *result.Verify) { v.Unverified++ })
 	case s.run != l.run:
@@ -124,11 +122,11 @@ func (l *ledger) endRead(index uint64, before glance, value []byte, found bool) 
 	case s.index != index:
 		l.wrong("key %d: the value of key %d", index, s.index)
 	default:
-		l.judge(l.page(index), s, before)
+		l.judge(l.keyState(index), s, before)
 	}
 }
 
-func (l *ledger) judge(p *page, s stamp, before glance) {
+func (l *ledger) judge(p *keyState, s stamp, before readStart) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := p.late[s.sequence]
@@ -144,7 +142,7 @@ func (l *ledger) judge(p *page, s stamp, before glance) {
 	default:
 		p.seen = max(p.seen, s.sequence)
 		p.floor = max(p.floor, s.sequence)
-		p.shows(s.sequence, before.ends)
+		p.observe(s.sequence, before.ends)
 	}
 }
 

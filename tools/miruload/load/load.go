@@ -56,9 +56,9 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	start := time.Now()
 	w := window{begin: start.Add(l.config.Warmup)}
 	w.end = w.begin.Add(l.config.Duration)
-	l.shared.pace = closed{w}
+	l.shared.schedule = closed{w}
 	if l.config.Rate > 0 {
-		l.shared.pace = newOpen(w, start, l.config.Rate)
+		l.shared.schedule = newOpen(w, start, l.config.Rate)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,6 +82,6 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	if err != nil && !m.interrupted {
 		return nil, err
 	}
-	m.pass(l.shared.recorder.take(), time.Time{})
+	m.pass(l.shared.recorder.drain(), time.Time{})
 	return m.result(start), err
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// measurement is the window while it passes. It belongs to the goroutine of
-// Run.
+// measurement is the state of the current window, owned by the goroutine of Run.
 type measurement struct {
 	load *Load
 	window
@@ -58,7 +57,7 @@ func (m *measurement) watch(ctx context.Context) error {
 			m.interrupt()
 			return ctx.Err()
 		}
-		m.pass(m.load.shared.recorder.take(), time.Now())
+		m.pass(m.load.shared.recorder.drain(), time.Now())
 		if at.Equal(m.end) {
 			break
 		}

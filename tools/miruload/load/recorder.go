@@ -18,7 +18,7 @@ const (
 
 func newHistogram() *hdr.Histogram { return hdr.New(1, maxMicros, digits) }
 
-// tally is what happened in a while.
+// tally holds the results of one interval.
 type tally struct {
 	latency [workload.Kinds]*hdr.Histogram // nil where nothing happened
 	errors  map[string]int64
@@ -79,8 +79,8 @@ func (t *tally) failures() (n int64) {
 	return n
 }
 
-// recorder gathers what the callers see. Callers share stripes, so that they
-// seldom meet at a lock, and memory does not grow with them.
+// recorder collects the callers' results. A fixed set of stripes limits both lock contention
+// and memory.
 type recorder struct{ stripes []stripe }
 
 type stripe struct {
@@ -106,8 +106,8 @@ func (r *recorder) note(caller int, what func(*tally)) {
 	what(s.now)
 }
 
-// take returns what happened since the last take.
-func (r *recorder) take() *tally {
+// drain returns and resets the results.
+func (r *recorder) drain() *tally {
 	sum := &tally{}
 	for i := range r.stripes {
 		s := &r.stripes[i]

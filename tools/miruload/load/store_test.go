@@ -16,7 +16,7 @@ import (
 // answer in its place.
 type store struct {
 	takes time.Duration
-	// From stalls on nobody is answered until it goes on.
+	// The store answers no request during this interval.
 	stalls, goesOn time.Time
 	// put and get may be nil. They are called with the lock held; put returns
 	// whether the value is to be kept, get what is to be answered.

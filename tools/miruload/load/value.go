@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/workload"
 )
 
-// A value says who wrote it, if it is large enough: the run, the key's index
-// and which write of the key it is; the rest follows from these.
+// A value that is large enough starts with a stamp: run, key index and write number. The stamp
+// determines the remaining bytes.
 const headerBytes = 24
 
 type stamp struct{ run, index, sequence uint64 }
@@ -27,8 +27,7 @@ func (s stamp) value(size int) []byte {
 	return b
 }
 
-// stampOf reads the stamp of a value; ok is false if not one bit is as value
-// made it.
+// stampOf reads the stamp of a value; ok is false if any bit is wrong.
 func stampOf(value []byte, size int) (s stamp, ok bool) {
 	if len(value) != size || size < headerBytes {
 		return stamp{}, false

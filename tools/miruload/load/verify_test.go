@@ -97,7 +97,7 @@ func TestBrokenStoresAreCaught(t *testing.T) {
 				bent[30] ^= 1
 				return bent
 			})
-		}, "nobody wrote"},
+		}, "no client wrote"},
 		"a write that was acknowledged and not kept": {func(s *store) {
 			s.put = func(string, []byte) (bool, error) { return s.puts < 100 || s.puts%50 != 0, nil }
 		}, "was acknowledged or seen before"},

@@ -56,7 +56,7 @@ func verdicts(b *result.Bench) section {
 	return s
 }
 
-// ratios puts every way to ask Miruvor beside every peer that did the same.
+// ratios compares each Miruvor variant with each peer on the same workload.
 func ratios(b *result.Bench) section {
 	s := section{
 		title:  "Miruvor beside its peers",
@@ -83,8 +83,8 @@ func ratios(b *result.Bench) section {
 
 func ours(c *result.Cell) bool { return strings.HasPrefix(c.System, "Miruvor") }
 
-// matches reports whether a peer did the same as one of ours. Another build of
-// Miruvor is put beside only what asks in its way.
+// matches reports whether two cells are comparable. Another build of Miruvor must also use the
+// same client variant.
 func matches(own, peer *result.Cell) bool {
 	if peer.Work != own.Work || peer.Callers != own.Callers {
 		return false
@@ -133,7 +133,7 @@ func spread(s result.Spread, write func(float64) string) string {
 	return fmt.Sprintf("%s (%s-%s)", write(s.Median), write(s.Min), write(s.Max))
 }
 
-// preamble says where the figures hold, and how far.
+// preamble describes the machine and the limits of the measurement.
 func preamble(b *result.Bench) []string {
 	rounds, others := 0, 0.0
 	for _, c := range b.Cells {
@@ -156,7 +156,7 @@ func preamble(b *result.Bench) []string {
 	}
 	if others >= noisyPercent {
 		lines = append(lines, fmt.Sprintf("The machine was not idle: in the worst window others took %.0f %% of a core. "+
-			"Throughput and latency mean nothing then, and CPU per operation little: who is slowed down batches differently.", others))
+			"Throughput and latency are unreliable, and so is CPU per operation, because a slower server batches differently.", others))
 	}
 	return append(lines, b.Notes...)
 }

@@ -37,8 +37,7 @@ const (
 	chartHeight = 9 * vg.Centimeter
 )
 
-// palette keeps lines apart for those, too, who see fewer colours (Okabe and
-// Ito).
+// palette is safe for colour-blind readers (Okabe and Ito).
 var palette = []color.RGBA{
 	{R: 0, G: 114, B: 178, A: 255},
 	{R: 213, G: 94, B: 0, A: 255},
@@ -61,8 +60,7 @@ func dashes(line int) []vg.Length {
 	return append([]vg.Length{6, 3}, slices.Repeat([]vg.Length{1, 3}, pass-1)...)
 }
 
-// svg draws the chart as an element that stands in a page, which adds the
-// title and says what the lines are: there they cover nothing.
+// svg draws an inline chart. The page adds title and legend, so they cover no data.
 func (c chart) svg() (template.HTML, error) {
 	p := plot.New()
 	p.X.Label.Text, p.Y.Label.Text = c.x, c.y
@@ -99,12 +97,12 @@ func (c chart) svg() (template.HTML, error) {
 	if _, err := canvas.WriteTo(&out); err != nil {
 		return "", err
 	}
-	// A page has its own head.
+	// Inline SVG needs no XML header.
 	svg := out.Bytes()[bytes.Index(out.Bytes(), []byte("<svg")):]
 	return template.HTML(svg), nil // the library escapes what it writes
 }
 
-// plain sets all text in the page's kind of letters.
+// plain sets all text in the page's font.
 func plain(p *plot.Plot) {
 	for _, style := range []*text.Style{
 		&p.X.Label.TextStyle, &p.Y.Label.TextStyle,

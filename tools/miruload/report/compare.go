@@ -13,7 +13,7 @@ import (
 // Compare prints what changed from one result to another, for every load that
 // both hold. It returns how many those were.
 func Compare(out io.Writer, from, to *result.Bench) (compared int) {
-	for _, warning := range doubts(from, to) {
+	for _, warning := range caveats(from, to) {
 		fmt.Fprintln(out, warning)
 	}
 	s := section{
@@ -56,8 +56,8 @@ func change(before, after *result.Cell, m result.Metric, unit float64, write fun
 	return []any{write(a.Median/unit) + " -> " + write(b.Median/unit), percent}
 }
 
-// doubts says why two results may not be comparable.
-func doubts(from, to *result.Bench) []string {
+// caveats says why two results may not be comparable.
+func caveats(from, to *result.Bench) []string {
 	var all []string
 	if a, b := from.Machine, to.Machine; a.CPU != b.CPU || a.Cores != b.Cores || a.Kernel != b.Kernel {
 		all = append(all, fmt.Sprintf("Of different machines: %s, %s, Linux %s; %s, %s, Linux %s.",

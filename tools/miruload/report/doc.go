@@ -1,3 +1,3 @@
-// Package report shows results to people: as tables in a terminal, as Markdown,
-// and as one HTML file that needs nothing but itself.
+// Package report renders results for terminals (table.go), as Markdown (markdown.go) and as
+// self-contained HTML (html.go).
 package report

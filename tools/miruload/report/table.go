@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Run prints what one load came to.
+// Run prints the result of one load.
 func Run(out io.Writer, r *result.Run) {
 	fmt.Fprintln(out, headline(r))
 	for _, s := range []section{latencies(r), servers(r)} {
@@ -97,8 +97,8 @@ func remarks(r *result.Run) []string {
 	return all
 }
 
-// noisyPercent of one core taken by others makes a run worth little. Without
-// known servers everything is "others", and nothing is said.
+// noisyPercent is the use of one core by other processes that makes a run unreliable. It
+// applies only if the servers' pids are known.
 const noisyPercent = 20
 
 // grid is a table without lines. Its columns hold numbers from the given one

@@ -24,8 +24,7 @@ type Verdict struct {
 	Factor  float64 `json:"factor"` // of the peer's figure
 	AtLeast bool    `json:"at_least,omitempty"`
 	Ratio   Spread  `json:"ratio"`
-	// Kindest is the same beside a peer whose clients know more than usual: an
-	// etcd that is asked at its leader alone.
+	// Kindest is the ratio against an etcd whose clients connect only to the leader.
 	Kindest Spread `json:"kindest"`
 	Met     bool   `json:"met"`
 }

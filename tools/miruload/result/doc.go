@@ -1,5 +1,5 @@
-// Package result is what a load leaves behind: figures, and the files they are
-// kept in. Files carry a format version; a newer one is refused by name.
+// Package result defines benchmark results and their files. Files carry a format version;
+// newer versions are rejected.
 //
 // Units are in the names: microseconds, bytes, operations per second. The
 // figure that counts is CPU microseconds per operation, user and system, summed

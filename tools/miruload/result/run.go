@@ -31,12 +31,12 @@ type Run struct {
 	Timeline    []Interval         `json:"timeline"`
 
 	Servers []Server `json:"servers,omitempty"`
-	// CPUPerOp sums the servers by kind; "total" is all of them. Absent if
-	// nobody said which processes the servers are.
+	// CPUPerOp sums the servers by kind; "total" is all of them. It is absent if the servers' pids
+	// are unknown.
 	CPUPerOp       map[string]float64 `json:"cpu_us_per_op,omitempty"`
 	ClientCPUPerOp float64            `json:"client_cpu_us_per_op"`
-	// OtherCPUPercent is what everybody else on the machine took, of one core.
-	// Only if it is small the throughput means something.
+	// OtherCPUPercent is the CPU use of all other processes, in percent of one core. Throughput is
+	// reliable only if it is small.
 	OtherCPUPercent float64 `json:"other_cpu_percent"`
 
 	Verify *Verify `json:"verify,omitempty"`
@@ -158,6 +158,6 @@ type Verify struct {
 	Reads      int64    `json:"reads"` // checked
 	Wrong      int64    `json:"wrong"`
 	Examples   []string `json:"examples,omitempty"` // of wrong ones, a few
-	Unknown    int64    `json:"unknown_writes"`     // whose outcome nobody knows
+	Unknown    int64    `json:"unknown_writes"`     // with an unknown outcome
 	Unverified int64    `json:"unverified"`         // reads of values of an earlier run
 }

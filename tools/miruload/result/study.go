@@ -32,8 +32,7 @@ type Chart struct {
 	Title string `json:"title"`
 	X     string `json:"x"`
 	Y     string `json:"y"`
-	// LogX and LogY make equal factors equal distances. A chart with LogX marks
-	// the points of its first line.
+	// LogX and LogY select logarithmic axes. LogX puts ticks at the first line's points.
 	LogX  bool     `json:"log_x,omitempty"`
 	LogY  bool     `json:"log_y,omitempty"`
 	Lines []Series `json:"lines"`

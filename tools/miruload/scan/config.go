@@ -16,7 +16,7 @@ type Config struct {
 	// MostGrowth is by how many bytes the router's memory may grow during a scan.
 	// Default 64 MiB: the garbage collector's slack and one scan's window.
 	MostGrowth int64
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

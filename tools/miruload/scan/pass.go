@@ -19,11 +19,11 @@ type pass struct {
 	took   time.Duration
 	keys   uint64
 	before int64 // resident bytes when it began
-	seen   []moment
+	seen   []sample
 }
 
-// moment is what was seen at once.
-type moment struct {
+// sample is one measurement of the router.
+type sample struct {
 	keys     uint64 // that had passed
 	resident int64
 }
@@ -91,7 +91,7 @@ func (p *pass) watch(ctx context.Context, router []usage.Process, passed *atomic
 			return
 		}
 		if bytes, err := resident(router); err == nil {
-			p.seen = append(p.seen, moment{passed.Load(), bytes})
+			p.seen = append(p.seen, sample{passed.Load(), bytes})
 		}
 	}
 }
@@ -104,9 +104,8 @@ func resident(processes []usage.Process) (sum int64, err error) {
 	return sum, err
 }
 
-// most is the most that was resident while the keys from first on passed, but
-// not those from end on.
-func (p *pass) most(first, end uint64) int64 {
+// peak is the maximum resident memory while keys [first, end) were scanned.
+func (p *pass) peak(first, end uint64) int64 {
 	most := p.before
 	for _, m := range p.seen {
 		if m.keys >= first && m.keys < end {
@@ -117,4 +116,4 @@ func (p *pass) most(first, end uint64) int64 {
 }
 
 // growth is by how much the router grew at most.
-func (p *pass) growth() int64 { return p.most(0, p.keys+1) - p.before }
+func (p *pass) growth() int64 { return p.peak(0, p.keys+1) - p.before }

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Report is what a Run came to.
+// Report is the result of Run.
 type Report struct {
 	Study *result.Study
 	// Grown says which scans took more memory than they may, nil if none did.
@@ -53,7 +53,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	return &Report{r.study(), errors.Join(grown...)}, nil
 }
 
-// run is a Run under way, and what came of it so far.
+// run holds the state and results of Run.
 type run struct {
 	Config
 	cluster *cluster.Cluster
@@ -68,7 +68,7 @@ const (
 	loadCallers = 8
 )
 
-// load writes the keys in batches, in an order that is no order of keys.
+// load writes the keys in batches, in scattered order.
 func (r *run) load(ctx context.Context) error {
 	keys, err := workload.NewKeys(r.KeyBytes, r.Keys)
 	if err != nil {
@@ -128,8 +128,7 @@ func (r *run) write(ctx context.Context, kv *client.Client, keys workload.Keys, 
 	}
 }
 
-// A batch that the stores were too busy for is written again, more and more
-// patiently. The same value twice does no harm.
+// Batches are idempotent, and are retried with backoff if the stores are overloaded.
 const (
 	loadAttempts = 20
 	loadPause    = 50 * time.Millisecond

@@ -7,11 +7,11 @@ import (
 )
 
 func TestGrowthIsSeenWhereverItIs(t *testing.T) {
-	p := &pass{keys: 100, before: 10, seen: []moment{{0, 12}, {9, 15}, {10, 14}, {100, 40}}}
-	if p.most(0, 10) != 15 || p.most(10, 101) != 40 || p.growth() != 30 {
-		t.Errorf("%d, %d, %d", p.most(0, 10), p.most(10, 101), p.growth())
+	p := &pass{keys: 100, before: 10, seen: []sample{{0, 12}, {9, 15}, {10, 14}, {100, 40}}}
+	if p.peak(0, 10) != 15 || p.peak(10, 101) != 40 || p.growth() != 30 {
+		t.Errorf("%d, %d, %d", p.peak(0, 10), p.peak(10, 101), p.growth())
 	}
-	p.seen = []moment{{50, 3}} // it shrank
+	p.seen = []sample{{50, 3}} // it shrank
 	if p.growth() != 0 {
 		t.Errorf("grew by %d", p.growth())
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// study lays out what the scans came to.
+// study builds the report of the scans.
 func (r *run) study() *result.Study {
 	memory := result.Chart{Title: "Memory of the router over keys scanned", X: "keys", Y: "MiB resident"}
 	figures := result.Table{
 		Title: "The router during each scan",
-		Intro: "What would be buffered without bound grows with the keys: compare the first tenth of them with the rest.",
+		Intro: "An unbounded buffer would grow with the keys: compare the first tenth of them with the rest.",
 		Header: []string{
 			"scan", "keys per second", "resident before", "most in the first tenth", "most in the rest", "growth",
 		},
@@ -23,7 +23,7 @@ func (r *run) study() *result.Study {
 	for _, p := range r.passes {
 		figures.Rows = append(figures.Rows, []string{
 			p.name, report.Count(float64(p.keys) / p.took.Seconds()), report.Bytes(p.before),
-			report.Bytes(p.most(0, p.keys/10)), report.Bytes(p.most(p.keys/10, p.keys+1)), report.Bytes(p.growth()),
+			report.Bytes(p.peak(0, p.keys/10)), report.Bytes(p.peak(p.keys/10, p.keys+1)), report.Bytes(p.growth()),
 		})
 		for _, m := range p.seen {
 			memory.Add(p.name, float64(m.keys), float64(m.resident)/(1<<20))

@@ -17,13 +17,13 @@ type axis struct {
 	asked *growth
 }
 
-// growth is how much dearer an operation may be at one point than at another.
+// growth bounds the ratio of the costs at two points.
 type growth struct {
 	from, to int
 	most     float64
 }
 
-// What stays when something else is varied.
+// Values of the parameters that are not varied.
 const (
 	keys       = 100_000
 	valueBytes = 100
@@ -54,8 +54,7 @@ func axes() []axis {
 		{
 			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000},
 			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
-			// Each fills a store of its own, or the greater sets would be what is
-			// left of the smaller.
+			// Each point has its own cluster, so that it inherits no data from smaller ones.
 			flags: func(int) []string { return nil },
 			asked: &growth{10_000, 1_000_000, 2},
 		},

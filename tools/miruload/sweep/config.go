@@ -20,7 +20,7 @@ type Config struct {
 	Rounds int
 	// Window is how long a point is measured. Default 4 s.
 	Window time.Duration
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

@@ -16,8 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// httpKV is Miruvor through the HTTP door of a router: a request each on a
-// connection that is kept.
+// httpKV uses a router's HTTP API, with keep-alive connections.
 type httpKV struct {
 	client *http.Client
 	kv     string // the URL below which keys are
@@ -118,7 +117,7 @@ func (h httpKV) ask(ctx context.Context, method, where string, body []byte) (*ht
 	return h.client.Do(r)
 }
 
-// absent tells a key that is not there from a page that is not.
+// absent distinguishes a missing key from an unknown URL.
 func absent(answer *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxErrorBody))
 	if err != nil {

@@ -15,15 +15,15 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// door plays the HTTP door of a router.
-type door struct {
+// fakeHTTP fakes a router's HTTP API.
+type fakeHTTP struct {
 	mu     sync.Mutex
 	rows   map[string]string
 	refuse string // the kind and reason of the answer to every put, if set
 	status int
 }
 
-func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *fakeHTTP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	key, isKey := strings.CutPrefix(r.URL.Path, "/v1/kv/")
@@ -51,7 +51,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (d *door) scan(w http.ResponseWriter, r *http.Request) {
+func (d *fakeHTTP) scan(w http.ResponseWriter, r *http.Request) {
 	var limit int
 	_, _ = fmt.Sscan(r.FormValue("limit"), &limit)
 	to := json.NewEncoder(w)
@@ -64,8 +64,8 @@ func (d *door) scan(w http.ResponseWriter, r *http.Request) {
 	_ = to.Encode(map[string]string{"next_page_token": "AQ"})
 }
 
-func TestTheHTTPDoor(t *testing.T) {
-	d := &door{rows: map[string]string{}}
+func TestTheHTTPTarget(t *testing.T) {
+	d := &fakeHTTP{rows: map[string]string{}}
 	server := httptest.NewServer(d)
 	defer server.Close()
 	addr := strings.TrimPrefix(server.URL, "http://")
@@ -86,7 +86,7 @@ func TestTheHTTPDoor(t *testing.T) {
 }
 
 // What answers 404 to everything is no store without keys.
-func TestAServerOfOtherPagesIsNotTakenForADoor(t *testing.T) {
+func TestAnUnrelatedHTTPServerIsRejected(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	_, err := target.Open(t.Context(), "miruvor-http", target.Options{Endpoints: []string{strings.TrimPrefix(server.URL, "http://")}})

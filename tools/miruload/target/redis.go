@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 )
 
-// redisKV is Redis, or whoever speaks its protocol. Each caller has a TCP
-// connection of its own: WAIT holds up everything behind it on the same one.
+// redisKV is a client of any Redis-compatible server. Each caller has its own connection,
+// because WAIT blocks the commands behind it.
 type redisKV struct {
 	client *redis.Client
 	wait   int
@@ -30,7 +30,7 @@ func openRedis(ctx context.Context, o Options) (KV, error) {
 	c := redis.NewClient(&redis.Options{
 		Addr:     o.Endpoints[0], // writes go to the master; so do reads that must not be stale
 		PoolSize: max(o.Callers, 1),
-		// The load decides what happens after an error, and hears of each.
+		// No retries: the load counts and handles every error.
 		MaxRetries:               -1,
 		ReadTimeout:              2 * redisWait,
 		WriteTimeout:             redisWait,

@@ -25,7 +25,7 @@ type KV interface {
 
 // Failure is an error as reports count it.
 type Failure struct {
-	// Refused: the operation surely had no effect. Otherwise nobody knows.
+	// Refused means that the operation had no effect. Otherwise the outcome is unknown.
 	Refused bool
 	Reason  string // with the kind, such as "refused NOT_LEADER"
 }
@@ -79,7 +79,7 @@ func AddressForm(name string) address.Form {
 	}
 }
 
-// Open makes one connection to a target and proves that somebody answers.
+// Open connects to a target and checks that it responds.
 func Open(ctx context.Context, name string, o Options) (KV, error) {
 	open, ok := openers[name]
 	if !ok {

@@ -89,7 +89,7 @@ func explains(t *testing.T, kv target.KV, want target.Failure) {
 	}
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestOpenFailsWithoutAServer(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestNobodyThere(t *testing.T) {
 		cancel()
 		if err == nil {
 			kv.Close()
-			t.Errorf("%s connected to nobody", name)
+			t.Errorf("%s connected without a server", name)
 		} else if !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: the error does not name the target: %v", name, err)
 		}

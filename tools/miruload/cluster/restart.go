@@ -17,12 +17,12 @@ import (
 // change when stores come back.
 func (c *Cluster) Ready() (Ready, error) { return ReadReady(filepath.Join(c.dir, readyFile)) }
 
-// Kill is kill -9. On return the process is no more.
+// Kill sends SIGKILL to a store and waits for its exit.
 func (c *Cluster) Kill(ctx context.Context, store uint64) error {
 	return c.end(ctx, store, syscall.SIGKILL)
 }
 
-// Terminate tells a store to stop in good order, and waits until it has.
+// Terminate stops a store gracefully and waits for its exit.
 func (c *Cluster) Terminate(ctx context.Context, store uint64) error {
 	return c.end(ctx, store, syscall.SIGTERM)
 }
@@ -43,7 +43,7 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	const often = time.Millisecond // what is measured begins at the end
 	return poll(ctx, often, func() error {
 		if alive(s.PID) {
-			return fmt.Errorf("store %d (pid %d) goes on after %v", store, s.PID, how)
+			return fmt.Errorf("store %d (pid %d) still runs after %v", store, s.PID, how)
 		}
 		return nil
 	})
@@ -86,8 +86,7 @@ func (c *Cluster) store(id uint64) (ReadyStore, error) {
 	return ReadyStore{}, fmt.Errorf("the playground has no store %d", id)
 }
 
-// alive reports whether a process can still do anything: one that nobody has
-// waited for yet cannot.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -97,7 +96,7 @@ func alive(pid int) bool {
 	return !bytes.HasPrefix(state, []byte("Z"))
 }
 
-// poll looks until there is nothing to complain of.
+// poll repeats a check until it succeeds.
 func poll(ctx context.Context, often time.Duration, holds func() error) error {
 	look := time.NewTicker(often)
 	defer look.Stop()

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// page is what the ledger knows of one key.
-type page struct {
+// keyState is the ledger's state of one key.
+type keyState struct {
 	writing chan struct{} // full from the begin of a write to its end
 
 	mu      sync.Mutex
@@ -16,7 +16,7 @@ type page struct {
 	refused map[uint64]bool
 	late    map[uint64]*late
 
-	// Ends of reads and writes are counted, to know what came before what.
+	// A logical clock that orders the completions of reads and writes.
 	ends  uint64
 	began uint64 // ends when the last write began
 	// shown are those of late that were seen and not replaced since.
@@ -31,20 +31,20 @@ type late struct {
 	by       uint64
 }
 
-// glance is what was known when a read began.
-type glance struct{ floor, ends uint64 }
+// readStart is the state of a key when a read began.
+type readStart struct{ floor, ends uint64 }
 
-// mayBeLate notes how a write ended of which more may come.
-func (p *page) mayBeLate(sequence uint64, again bool) {
+// mayBeLate records a write that may still take effect.
+func (p *keyState) mayBeLate(sequence uint64, again bool) {
 	if p.late == nil {
 		p.late = map[uint64]*late{}
 	}
 	p.late[sequence] = &late{again: again}
 }
 
-// shows is told that a write was in effect at some moment between began and now. All
-// that was seen before then has been replaced, and a write replaces but once.
-func (p *page) shows(sequence, began uint64) {
+// observe records that a write was current at some time between began and now. All writes seen
+// before then are replaced, and cannot take effect again.
+func (p *keyState) observe(sequence, began uint64) {
 	p.ends++
 	p.shown = slices.DeleteFunc(p.shown, func(other uint64) bool {
 		l := p.late[other]

@@ -11,19 +11,18 @@ type window struct{ begin, end time.Time }
 
 func (w window) holds(t time.Time) bool { return !t.Before(w.begin) && t.Before(w.end) }
 
-// pace says when operations are due.
-type pace interface {
-	// next waits until the caller's next operation is due. It is late if the
-	// window was over before anybody was free to send it. At the end, or when
-	// ctx ends, ok is false.
+// schedule says when operations are due.
+type schedule interface {
+	// next waits until the caller's next operation is due. It is late if no caller was free before
+	// the window ended. At the end, or when ctx ends, ok is false.
 	next(ctx context.Context, timer *time.Timer) (due time.Time, late, ok bool)
 	// counts reports whether the latency of an operation belongs to the window.
 	counts(due, answered time.Time) bool
-	// holds reports whether a moment does. What is answered then is throughput.
+	// holds reports whether a time is in the window; responses then count as throughput.
 	holds(time.Time) bool
 }
 
-// closed: at once.
+// closed is a closed loop: the next operation is due immediately.
 type closed struct{ window }
 
 func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, ok bool) {
@@ -31,11 +30,10 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// counts those as well that are still under way at the end: else a store that stops
-// answering would not look like it.
+// counts includes operations still in flight at the end, so that a stalled store shows.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
-// open: at a constant rate. Callers take the operations in turn.
+// open is an open loop: callers take turns at a constant rate.
 type open struct {
 	window
 	start time.Time
