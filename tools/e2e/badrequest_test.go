@@ -79,11 +79,11 @@ func TestEndToEndBadRequestsAreRefusedInWords(t *testing.T) {
 		},
 		{
 			name: "nobody there", args: []string{"kv", "get", "kept"}, endpoint: nobody, code: 5,
-			says: []string{"nobody answers", nobody, "miructl playground", "--endpoints"},
+			says: []string{"cannot reach the cluster", nobody, "miructl playground", "--endpoints"},
 		},
 		{
 			name: "nobody there, status", args: []string{"cluster", "status"}, endpoint: nobody, code: 5,
-			says: []string{"nobody answers", nobody, "miructl playground", "--endpoints"},
+			says: []string{"cannot reach the cluster", nobody, "miructl playground", "--endpoints"},
 		},
 		{name: "unknown command", args: []string{"kv", "fetch"}, code: 2, says: []string{"fetch"}},
 	} {

@@ -1,5 +1,5 @@
-// Miructl asks and steers a Miruvor cluster, reads and writes its keys, and
-// runs a whole one on this machine. See docs/cli.md.
+// Miructl manages a Miruvor cluster, reads and writes its keys, and runs a local cluster. See
+// docs/cli.md.
 package main
 
 import (

@@ -25,12 +25,12 @@ type Source interface {
 
 // Options bound a backup.
 type Options struct {
-	// Cluster and Shards stand in the manifest.
+	// Cluster and Shards are recorded in the manifest.
 	Cluster string
 	Shards  int
 	// Rate bounds the bytes of keys and values per second. 0 means none.
 	Rate uint64
-	// Patience is how long to try again without a step forward. Default 1 min.
+	// Patience is how long to retry without progress. Default 1 min.
 	Patience time.Duration
 	// PartBytes closes a part. Default 256 MiB.
 	PartBytes int64
@@ -52,13 +52,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Create writes every key to a directory that holds no backup. What it wrote is
-// removed if it fails, as far as the machine lives on.
+// Create writes every key to a directory that holds no backup. It removes its files on an
+// error.
 //
-// A page of a scan shows one moment of each shard, and the pages follow each
-// other: every record is one that its key had between Started and Ended, and a
-// key that was there all the time is in it once. There is no moment of which the
-// whole backup is an image.
+// A backup is not a point-in-time snapshot, because each page of the scan is read at a
+// different time. Every record was current at some time between Started and Ended, and a key
+// that existed throughout appears exactly once.
 func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.Progress) (m Manifest, err error) {
 	o = o.withDefaults()
 	made, err := prepare(dir)
@@ -66,7 +65,7 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 		return Manifest{}, explainFull(dir, err)
 	}
 	began := time.Now()
-	c := &creation{dir: dir, options: o, pace: newPace(o.Rate), done: done, manifest: Manifest{
+	c := &creation{dir: dir, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
 		Format: Format, Cluster: o.Cluster, Shards: o.Shards, Started: began.UTC(), Files: []File{},
 	}}
 	defer func() {
@@ -93,19 +92,18 @@ func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.
 
 // creation is a backup that is being written.
 type creation struct {
-	dir      string
-	options  Options
-	pace     *pace
-	done     *bulk.Progress
-	manifest Manifest
-	part     *part // nil between parts
-	parts    int
+	dir         string
+	options     Options
+	rateLimiter *rateLimiter
+	done        *bulk.Progress
+	manifest    Manifest
+	part        *part // nil between parts
+	parts       int
 	// checkAt is the count of bytes read at which the free space is checked next.
 	checkAt int64
 }
 
-// scan reads on behind the last key when what fails may pass: other leaders,
-// other routers.
+// scan resumes after the last key on retryable errors, such as a leader change.
 func (c *creation) scan(ctx context.Context, from Source) error {
 	var r client.Range
 	pauses := backoff.NewExponentialBackOff()
@@ -124,7 +122,7 @@ func (c *creation) scan(ctx context.Context, from Source) error {
 		if isFull(err) {
 			return err
 		}
-		if !bulk.Passes(err) || time.Since(since) > c.options.Patience {
+		if !bulk.Retryable(err) || time.Since(since) > c.options.Patience {
 			return fmt.Errorf("behind key %q: %w", r.Start, err)
 		}
 		c.done.Retries.Add(1)
@@ -154,7 +152,7 @@ func (c *creation) take(ctx context.Context, record client.Record) error {
 		r.ExpiryMs = uint64(record.Expiry.UnixMilli())
 		c.manifest.Expiring++
 	}
-	if err := c.pace.wait(ctx, sizeOf(r)); err != nil {
+	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
 		return err
 	}
 	if err := c.checkSpace(); err != nil {
@@ -192,8 +190,8 @@ func (c *creation) closePart() error {
 	return err
 }
 
-// undo removes what was written, and no more than that. A manifest is removed
-// first: what fails in between is no backup.
+// undo removes only this backup's files. The manifest goes first, so that a partial removal
+// does not look like a backup.
 func (c *creation) undo(made bool) {
 	if c.part != nil {
 		c.part.abandon()

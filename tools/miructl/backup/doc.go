@@ -1,4 +1,4 @@
-// Package backup writes the keys of a cluster to a directory, and reads them there.
+// Package backup creates (create.go), verifies (verify.go) and restores (restore.go) backups.
 //
 //	manifest  what a backup holds; written last, so without it there is none
 //	part      the files: blocks of records, each with a checksum
@@ -12,6 +12,5 @@
 // and then the packed bytes: DEFLATE of records, each a kvpb.Record behind its
 // length as a varint. Keys ascend strictly over all parts of a backup.
 //
-// It meets a cluster only through the methods of the Go client that it calls,
-// and reads directories as what they are: bytes that anybody may have damaged.
+// It reaches the cluster only through the Go client, and treats files as untrusted input.
 package backup

@@ -22,8 +22,8 @@ const Format = 1
 
 const (
 	manifestName = "manifest.json"
-	// mostManifest bounds what is read: some 400,000 parts, 100 TiB.
-	mostManifest = 64 << 20
+	// maxManifestBytes bounds what is read: some 400,000 parts, 100 TiB.
+	maxManifestBytes = 64 << 20
 )
 
 var (
@@ -33,14 +33,14 @@ var (
 	ErrDamaged = errors.New("the backup is damaged")
 )
 
-// Manifest is what a backup says of itself.
+// Manifest describes a backup.
 type Manifest struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
 	// Shards that the cluster had; 0 if no placement driver said so.
 	Shards int `json:"shards"`
-	// Every record is one that its key had at some moment between these, by the
-	// clock of the machine that wrote the backup.
+	// Every record was current at some time in this interval, by the clock of the machine that
+	// wrote the backup.
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended"`
 	Keys    int64     `json:"keys"`
@@ -72,7 +72,7 @@ func ReadManifest(dir string) (Manifest, error) {
 		return Manifest{}, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, mostManifest+1))
+	text, err := io.ReadAll(io.LimitReader(f, maxManifestBytes+1))
 	if err != nil {
 		return Manifest{}, err
 	}
@@ -84,10 +84,10 @@ func ReadManifest(dir string) (Manifest, error) {
 }
 
 func parseManifest(text []byte) (m Manifest, err error) {
-	if len(text) > mostManifest {
-		return m, fmt.Errorf("%w: the manifest has more than %d bytes", ErrDamaged, mostManifest)
+	if len(text) > maxManifestBytes {
+		return m, fmt.Errorf("%w: the manifest has more than %d bytes", ErrDamaged, maxManifestBytes)
 	}
-	// The format first: what a newer one has beside it is not for us to judge.
+	// Check the format first: a newer one may have unknown fields.
 	var of struct {
 		Format uint32 `json:"format"`
 	}
@@ -122,8 +122,7 @@ func (m Manifest) check() error {
 	return nil
 }
 
-// write makes a backup of a directory whose parts are on the disk. The name
-// appears last, and in one piece.
+// write completes a backup whose parts are durable, by adding the manifest atomically.
 func (m Manifest) write(dir string) error {
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {

@@ -80,7 +80,7 @@ func TestNothingIsWrittenOverWhatIsThere(t *testing.T) {
 
 // 192 KiB at 256 KiB per second, of which 64 KiB go at once: half a second.
 func TestARateHoldsFromTheFirstSecondOn(t *testing.T) {
-	p, begin := newPace(256<<10), time.Now()
+	p, begin := newRateLimiter(256<<10), time.Now()
 	for range 3 {
 		if err := p.wait(t.Context(), 64<<10); err != nil {
 			t.Fatal(err)

@@ -107,7 +107,7 @@ func (p *part) flush() error {
 	return p.write(block)
 }
 
-// finish puts the part on the disk, and says what it is.
+// finish syncs the part and returns its manifest entry.
 func (p *part) finish() (File, error) {
 	err := p.flush()
 	if err == nil {
@@ -120,13 +120,13 @@ func (p *part) finish() (File, error) {
 	return p.about, err
 }
 
-// abandon closes a part that nobody will read.
+// abandon closes an incomplete part.
 func (p *part) abandon() { _ = p.file.Close() }
 
 func sizeOf(r *kvpb.Record) int64 { return int64(len(r.Key) + len(r.Value)) }
 
-// Reader reads the records of a part. It believes nothing: every length is
-// bounded before it is used, and a record that no cluster holds is damage.
+// Reader reads the records of a part. It checks every length before use, and reports an
+// invalid record as damage.
 type Reader struct {
 	from    io.Reader
 	begun   bool
@@ -229,13 +229,13 @@ func (r *Reader) record() (*kvpb.Record, error) {
 	case n == 0 || n > mostKeyBytes || len(record.Value) > mostValueByte:
 		return nil, fmt.Errorf("a record has a key of %d and a value of %d bytes", n, len(record.Value))
 	case bytes.Compare(record.Key, r.last) <= 0:
-		return nil, fmt.Errorf("key %q does not stand behind %q", record.Key, r.last)
+		return nil, fmt.Errorf("key %q does not sort after %q", record.Key, r.last)
 	}
 	r.last = record.Key
 	return record, nil
 }
 
-// short tells a file that was cut off from a disk that cannot be read.
+// short distinguishes a truncated file from a read error.
 func (r *Reader) short(err error, what string) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // as io returns them
 		return fmt.Errorf("%w: it ends within %s at byte %d", ErrDamaged, what, r.at)

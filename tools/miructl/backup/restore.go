@@ -15,16 +15,16 @@ import (
 )
 
 var (
-	// ErrNotEmpty says that the cluster holds keys, and nobody said to merge.
+	// ErrNotEmpty means that the cluster holds keys and Merge is not set.
 	ErrNotEmpty = errors.New("the cluster holds keys")
 	// ErrConflict says that the cluster holds a key of the backup.
 	ErrConflict = errors.New("the cluster holds a key of the backup")
 )
 
-// Existing is what becomes of keys that the cluster holds.
+// Existing is the policy for keys that the cluster already holds.
 type Existing string
 
-// What may become of them: they stay, they are replaced, or nothing is written.
+// The policies: keep the keys, replace them, or write nothing.
 const (
 	Skip      Existing = "skip"
 	Overwrite Existing = "overwrite"
@@ -71,7 +71,7 @@ func (o RestoreOptions) Passes() int64 {
 	return passes
 }
 
-// Restored is what became of the records of a backup.
+// Restored counts the records of a backup by outcome.
 type Restored struct {
 	// Written is how many were written, or would be.
 	Written int64 `json:"written"`
@@ -84,9 +84,9 @@ type Restored struct {
 	Unknown int64 `json:"-"`
 }
 
-// Restore writes what a backup holds to a cluster, which may have any number of
-// shards. Everything is read and checked before the first write. If it fails
-// after that, what was written stays: done again with Merge it goes on.
+// Restore writes a backup to a cluster with any number of shards. It verifies the whole backup
+// before the first write. A later failure is not rolled back; run it again with Merge to
+// resume.
 func Restore(ctx context.Context, to Sink, dir string, m Manifest, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
 	if err := m.Verify(ctx, dir, done); err != nil {
@@ -115,8 +115,7 @@ func Restore(ctx context.Context, to Sink, dir string, m Manifest, o RestoreOpti
 	return r.counted(), err
 }
 
-// restoration is a restore under way. Its batches run beside each other, so
-// what they count is atomic.
+// restoration is a running restore. Its counters are atomic, as batches run concurrently.
 type restoration struct {
 	to      Sink
 	options RestoreOptions
@@ -138,7 +137,7 @@ func (r *restoration) reset() {
 }
 
 func (r *restoration) mustBeEmpty(ctx context.Context) error {
-	return r.patiently(ctx, func(ctx context.Context) error {
+	return r.retry(ctx, func(ctx context.Context) error {
 		for record, err := range r.to.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
 			if err != nil {
 				return err
@@ -150,7 +149,7 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 }
 
 const (
-	// A batch closes before it exceeds either; one record may alone.
+	// Limits of a batch. A single record may exceed them.
 	batchRecords = 256
 	batchBytes   = 1 << 20
 	// batchesInflight bounds the batches under way.
@@ -190,7 +189,7 @@ func (r *restoration) batches(ctx context.Context, dir string, m Manifest, do fu
 	if damage == nil {
 		leave()
 	}
-	// The batch that failed says more than the end of the reading that followed.
+	// Prefer the batch's error to the cancellation that it caused.
 	if err := group.Wait(); err != nil {
 		return err
 	}
@@ -227,7 +226,7 @@ func (r *restoration) look(ctx context.Context, batch []*kvpb.Record, options ..
 	for i, record := range batch {
 		keys[i] = record.Key
 	}
-	err = r.patiently(ctx, func(ctx context.Context) error {
+	err = r.retry(ctx, func(ctx context.Context) error {
 		answers = r.to.BatchGet(ctx, keys, options...)
 		for i, a := range answers {
 			if a.Err != nil {

@@ -134,7 +134,7 @@ func TestAnEmptyClusterGetsAllButWhatExpired(t *testing.T) {
 	}
 }
 
-func TestWhatTheClusterHoldsStaysOrGoesAsAsked(t *testing.T) {
+func TestExistingKeysFollowThePolicy(t *testing.T) {
 	all := thousand()
 	dir, m := kept(t, all)
 	other := client.Record{Key: all[7].Key, Value: []byte("newer")}
@@ -237,7 +237,7 @@ func TestDamageIsFoundBeforeTheFirstWrite(t *testing.T) {
 	refused("the last file is missing")
 }
 
-func TestWhatWillNotPassEndsARestore(t *testing.T) {
+func TestAPermanentErrorEndsARestore(t *testing.T) {
 	dir, m := kept(t, thousand()[:20])
 	to := holding()
 	refusal := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}
@@ -248,7 +248,7 @@ func TestWhatWillNotPassEndsARestore(t *testing.T) {
 	}
 }
 
-func TestARestoreThatWasStoppedGoesOn(t *testing.T) {
+func TestAStoppedRestoreCanBeResumed(t *testing.T) {
 	all := thousand()
 	dir, m := kept(t, all)
 	ctx, stop := context.WithCancel(t.Context())

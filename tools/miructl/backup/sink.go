@@ -17,8 +17,7 @@ type Sink interface {
 	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
 }
 
-// To is the cluster of a client. Its calls without a deadline must be bounded by
-// the options of the client.
+// To returns the Sink of a client, whose options must bound calls without a deadline.
 func To(kv *client.Client) Sink { return cluster{kv} }
 
 type cluster struct{ *client.Client }

@@ -38,9 +38,8 @@ func (m Manifest) Verify(ctx context.Context, dir string, done *bulk.Progress) e
 	return nil
 }
 
-// records yields all records in the order of their keys. An error is the last
-// thing it yields; what came before it from the same part is not yet known to be
-// what the manifest says.
+// records yields all records in key order and stops at the first error. A part is checked
+// against the manifest only after its records were yielded.
 func (m Manifest) records(ctx context.Context, dir string) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
 		var last []byte
@@ -51,7 +50,7 @@ func (m Manifest) records(ctx context.Context, dir string) iter.Seq2[*kvpb.Recor
 					return err
 				}
 				if bytes.Compare(r.Key, last) <= 0 {
-					return fmt.Errorf("%w: key %q does not stand behind %q of the part before", ErrDamaged, r.Key, last)
+					return fmt.Errorf("%w: key %q does not sort after %q of the previous part", ErrDamaged, r.Key, last)
 				}
 				last = r.Key
 				if !yield(r, nil) {
@@ -71,7 +70,7 @@ func (m Manifest) records(ctx context.Context, dir string) iter.Seq2[*kvpb.Recor
 	}
 }
 
-var errStopped = errors.New("the caller has enough")
+var errStopped = errors.New("the caller stopped reading")
 
 // read hands the records of a part to take, and then compares it with what the
 // manifest says.

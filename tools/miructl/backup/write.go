@@ -22,14 +22,13 @@ type pending struct {
 	open bool
 }
 
-// write writes a batch, and what is left of it again, until all is done or what
-// fails will not pass.
+// write retries the unwritten records of a batch until all are done or an error is final.
 func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	left := make([]pending, len(batch))
 	for i, record := range batch {
 		left[i].Record = record
 	}
-	err := r.patiently(ctx, func(ctx context.Context) (err error) {
+	err := r.retry(ctx, func(ctx context.Context) (err error) {
 		left, err = r.attempt(ctx, left)
 		return err
 	})
@@ -58,10 +57,10 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 			err, applied = outcomes[i].Err, outcomes[i].Applied
 		}
 		if err == nil && !applied {
-			applied, err = r.met(ctx, p)
+			applied, err = r.resolveExisting(ctx, p)
 		}
 		if err != nil {
-			// A refusal leaves open what was open before.
+			// A refusal does not resolve an earlier unknown outcome.
 			p.open = p.open || !errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict)
 			left = append(left, p)
 			first = worse(first, fmt.Errorf("write key %q: %w", p.Key, err))
@@ -77,18 +76,17 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 	return left, first
 }
 
-// worse prefers the error that will not pass.
+// worse prefers the error that is not retryable.
 func worse(a, b error) error {
-	if a == nil || bulk.Passes(a) && !bulk.Passes(b) {
+	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
 		return b
 	}
 	return a
 }
 
-// met says what it means that a key is not absent: it may be what an earlier
-// attempt wrote. The session of the client covers the attempts of one call, and
-// each attempt here is a call of its own.
-func (r *restoration) met(ctx context.Context, p pending) (ours bool, err error) {
+// resolveExisting handles a key that exists, which an earlier attempt may have written. The
+// client's session only covers one call, and each attempt here is a new call.
+func (r *restoration) resolveExisting(ctx context.Context, p pending) (ours bool, err error) {
 	if p.open {
 		answers, err := r.look(ctx, []*kvpb.Record{p.Record})
 		if err != nil {
@@ -99,7 +97,7 @@ func (r *restoration) met(ctx context.Context, p pending) (ours bool, err error)
 		}
 	}
 	if r.options.Existing == Fail {
-		return false, fmt.Errorf("%w, which somebody wrote meanwhile", ErrConflict)
+		return false, fmt.Errorf("%w, written by another client during the restore", ErrConflict)
 	}
 	return false, nil
 }
@@ -112,9 +110,8 @@ func same(a client.Answer, r *kvpb.Record) bool {
 	return a.Found && bytes.Equal(a.Record.Value, r.Value) && expiry == r.ExpiryMs
 }
 
-// patiently calls do until it succeeds, fails in a way that will not pass, or
-// has failed for too long.
-func (r *restoration) patiently(ctx context.Context, do func(context.Context) error) error {
+// retry calls do until it succeeds, fails permanently or has failed for too long.
+func (r *restoration) retry(ctx context.Context, do func(context.Context) error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
 	first := true
@@ -124,7 +121,7 @@ func (r *restoration) patiently(ctx context.Context, do func(context.Context) er
 		}
 		first = false
 		err := do(ctx)
-		if err != nil && !bulk.Passes(err) {
+		if err != nil && !bulk.Retryable(err) {
 			return struct{}{}, backoff.Permanent(err)
 		}
 		return struct{}{}, err

@@ -52,7 +52,7 @@ func TestTheLastLineOfAKeyWins(t *testing.T) {
 	}
 }
 
-func TestWhatNoRetryChangesEndsTheLoadAndNamesTheLine(t *testing.T) {
+func TestAPermanentErrorEndsTheLoadAndNamesTheLine(t *testing.T) {
 	c := &cluster{fails: func(call int) *client.Error {
 		if call == 3 {
 			return &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_TOO_LARGE, Message: "too large"}
@@ -65,7 +65,7 @@ func TestWhatNoRetryChangesEndsTheLoadAndNamesTheLine(t *testing.T) {
 	}
 }
 
-func TestPatienceEnds(t *testing.T) {
+func TestRetriesTimeOut(t *testing.T) {
 	c := &cluster{fails: func(int) *client.Error { return unknown }}
 	o := bulk.Options{Patience: 50 * time.Millisecond}
 	err := bulk.Load(context.Background(), c, reader("a\tb\n"), o, new(bulk.Progress))

@@ -83,8 +83,8 @@ func (s *Stopped) Error() string { return s.Err.Error() }
 // Unwrap returns the cause.
 func (s *Stopped) Unwrap() error { return s.Err }
 
-// Load writes every record. An unknown outcome is tried again: putting the
-// same value twice is putting it once, as long as nobody else writes the key.
+// Load writes every record. It retries unknown outcomes, which is safe as long as no other
+// client writes the key.
 //
 // Every error is a *Stopped. After a line fails, the lines before it are still
 // written. When ctx ends, no further write starts.
@@ -105,7 +105,7 @@ func Load(ctx context.Context, to Writer, from *kvtext.Reader, o Options, done *
 			}
 		})
 	}
-	l.deal(ctx, from, lanes)
+	l.dispatch(ctx, from, lanes)
 	for _, lane := range lanes {
 		close(lane)
 	}
@@ -145,9 +145,9 @@ type numbered struct {
 
 func (r numbered) size() int64 { return int64(len(r.Key) + len(r.Value)) }
 
-// deal hands the records to the lanes, all of one key to the same. The lanes
+// dispatch hands the records to the lanes, all of one key to the same. The lanes
 // keep receiving after a failure, so a send always ends.
-func (l *load) deal(ctx context.Context, from *kvtext.Reader, lanes []chan numbered) {
+func (l *load) dispatch(ctx context.Context, from *kvtext.Reader, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {
 		record, err := from.Next()
@@ -182,7 +182,7 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 		w, err := l.to.Put(call, r.Key, r.Value)
 		// A refusal does not undo an earlier attempt.
 		unknown = unknown || !errors.Is(err, client.ErrRefused)
-		if err != nil && !Passes(err) {
+		if err != nil && !Retryable(err) {
 			return w, backoff.Permanent(err)
 		}
 		return w, err
@@ -218,10 +218,9 @@ func retries(o Options) []backoff.RetryOption {
 	return []backoff.RetryOption{backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience)}
 }
 
-// Passes reports whether another attempt may do better. The table of reasons
-// says for whom nothing will change; a fault is a store that stops, and
-// another one will lead.
-func Passes(err error) bool {
+// Retryable reports whether another attempt may succeed, according to the table of reasons. A
+// fault is retryable: the store stops, and another one becomes leader.
+func Retryable(err error) bool {
 	var e *client.Error
 	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry
 }

@@ -34,19 +34,18 @@ const maxDifferences = 100_000
 // ErrTooManyDifferences ends a comparison early.
 var ErrTooManyDifferences = fmt.Errorf("more than %d keys differ: is it the right file, and the right cluster?", maxDifferences)
 
-// Reads are asked in batches; so many records and bytes make one.
+// Limits of a batch of reads.
 const (
 	batchRecords = 64
 	batchBytes   = 1 << 20
 )
 
-// Verify reads the key of every record and returns those that differ, in the
-// order of the file. Of a key that stands in the file several times the last
-// line counts.
+// Verify reads the key of every record and returns the differences in file order. If a key is
+// repeated, its last line counts.
 func Verify(ctx context.Context, from Reader, file *kvtext.Reader, o Options, done *Progress) ([]Difference, error) {
 	o = o.withDefaults()
 	group, ctx := errgroup.WithContext(ctx)
-	// In the order of the file; its room bounds what is under way.
+	// In file order; the capacity bounds the batches in flight.
 	batches := make(chan *batch, max(1, o.Inflight/batchRecords))
 	group.Go(func() error {
 		defer close(batches)
@@ -107,8 +106,7 @@ func cut(ctx context.Context, file *kvtext.Reader, emit func(*batch) error) erro
 	return ctx.Err()
 }
 
-// read asks for the keys, and again for those whose answer was an error that
-// passes.
+// read gets the keys, and retries those with a retryable error.
 func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress) error {
 	b.answers = make([]client.Answer, len(b.records))
 	open := make([]int, len(b.records))
@@ -152,14 +150,13 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 		return nil, nil
 	}
 	err := b.answers[still[0]].Err
-	if !Passes(err) {
+	if !Retryable(err) {
 		return still, backoff.Permanent(err)
 	}
 	return still, err
 }
 
-// differences keeps, by key, what differs; a later line of the key decides
-// anew.
+// differences holds the mismatches by key. A later line overrides an earlier one.
 type differences struct {
 	byKey map[string]int
 	all   []Difference // with a zero line: taken back

@@ -19,7 +19,7 @@ import (
 )
 
 func newBackup(e *env) *cobra.Command {
-	return group("backup", "Keep the keys of a cluster in files", newBackupCreate(e), newBackupLs(e), newBackupRestore(e))
+	return group("backup", "Create, inspect and restore backups", newBackupCreate(e), newBackupLs(e), newBackupRestore(e))
 }
 
 func newBackupCreate(e *env) *cobra.Command {
@@ -28,9 +28,9 @@ func newBackupCreate(e *env) *cobra.Command {
 		Use:   "create DIR",
 		Short: "Write all keys to a directory",
 		Long: `Write all keys, with their values and expiries, to a directory that holds no
-backup. The cluster is read and written meanwhile: each record is one that its key
-had between the beginning and the end, and there is no moment of which the whole
-is an image. What fails or is interrupted leaves nothing.`,
+backup. The cluster keeps serving. A backup is not a point-in-time snapshot: each
+record was current at some time during the backup. A failed or interrupted backup
+removes its files.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limit, err := parseRate(rate)
@@ -42,7 +42,7 @@ is an image. What fails or is interrupted leaves nothing.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&rate, "rate", "", "most bytes of keys and values to read per second, such as 20MiB (default no bound)")
+	cmd.Flags().StringVar(&rate, "rate", "", "maximum bytes of keys and values to read per second, such as 20MiB (default unlimited)")
 	return cmd
 }
 
@@ -75,9 +75,8 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	return e.show(cmd, view, view.show)
 }
 
-// origin says which cluster it is, and about how many keys it holds, -1 if that
-// is not known. Routers know the first too, so that a backup can be made while no
-// placement driver answers.
+// origin identifies the cluster and estimates its key count (-1 if unknown). Routers also know
+// the identity, so a backup works without a placement driver.
 func (e *env) origin(ctx context.Context) (o backup.Options, keys int64, err error) {
 	credentials, err := e.tls.Client()
 	if err != nil {
@@ -126,7 +125,7 @@ func perSecond(n int64, seconds float64) string {
 	return bytesText(uint64(float64(n) / max(seconds, 0.001)))
 }
 
-// damaged makes a negative answer of what a script may want to branch on.
+// damaged converts the errors that scripts branch on to exit code 6.
 func damaged(err error) error {
 	for _, no := range []error{backup.ErrDamaged, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict} {
 		if errors.Is(err, no) {

@@ -18,15 +18,15 @@ func newBackupLs(e *env) *cobra.Command {
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "ls DIR...",
-		Short: "Show what backups hold",
-		Long: `Show what backups hold; no cluster is asked. With --verify everything is read and
-compared with the manifest. Exit code 6: one is damaged, or there is none.`,
+		Short: "Describe and verify backups",
+		Long: `Describe backups without contacting a cluster. --verify reads all data and compares
+it with the manifest. Exit code 6: a backup is damaged or missing.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			view := backupsView{Backups: []backupView{}}
 			var failures []error
 			for _, dir := range args {
-				v, err := lookAt(cmd.Context(), cmd.ErrOrStderr(), dir, verify)
+				v, err := describeBackup(cmd.Context(), cmd.ErrOrStderr(), dir, verify)
 				if interrupted := cmd.Context().Err(); interrupted != nil {
 					return interrupted
 				}
@@ -45,8 +45,8 @@ compared with the manifest. Exit code 6: one is damaged, or there is none.`,
 	return cmd
 }
 
-// lookAt describes a backup, also one that cannot be read.
-func lookAt(ctx context.Context, progress io.Writer, dir string, verify bool) (backupView, error) {
+// describeBackup describes a backup, also one that cannot be read.
+func describeBackup(ctx context.Context, progress io.Writer, dir string, verify bool) (backupView, error) {
 	m, err := backup.ReadManifest(dir)
 	if err != nil {
 		return backupView{Dir: dir, State: "unreadable", Error: err.Error()}, err

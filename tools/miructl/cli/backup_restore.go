@@ -20,13 +20,15 @@ func newBackupRestore(e *env) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
-		Short: "Write what a backup holds to a cluster",
-		Long: `Write what a backup holds to a cluster, which may have any number of shards. All of
-the backup is checked before the first write. A cluster that holds keys is refused
-without --merge. Keys expire when they would have; those that have are left out.
+		Short: "Restore a backup into a cluster",
+		Long: `Restore a backup into a cluster with any number of shards. The whole backup is
+verified before the first write. Keys keep their expiry time; expired keys are skipped.
+
+Use --merge if the cluster is not empty, or to resume an interrupted restore.
+--merge --existing overwrite replaces values, so it asks for confirmation.
+
 Exit code 6: the backup is damaged, the cluster is not empty, or, with --existing
-fail, it holds a key of the backup. A restore that was stopped goes on with --merge.
-To replace what keys hold loses it, so --merge --existing overwrite has you type that.`,
+fail, it holds a key of the backup.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Existing = backup.Existing(existing)
@@ -50,10 +52,10 @@ To replace what keys hold loses it, so --merge --existing overwrite has you type
 		},
 	}
 	cmd.Flags().BoolVar(&o.Merge, "merge", false, "allow a cluster that holds keys")
-	cmd.Flags().StringVar(&existing, "existing", string(backup.Skip), "what becomes of keys that the cluster holds: skip, overwrite or fail")
+	cmd.Flags().StringVar(&existing, "existing", string(backup.Skip), "how to handle existing keys: skip, overwrite or fail")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before existing keys are overwritten")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "check everything, and write nothing")
-	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to try again with one batch before giving up")
+	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to retry one batch")
 	return cmd
 }
 

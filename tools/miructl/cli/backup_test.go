@@ -51,7 +51,7 @@ func TestBackupsAreListedWithWhatIsWrongWithThem(t *testing.T) {
 	}
 }
 
-func TestBackupsAreRefusedBeforeAnybodyIsAsked(t *testing.T) {
+func TestBackupArgumentsAreCheckedBeforeConnecting(t *testing.T) {
 	for _, c := range []struct {
 		args string
 		code int
@@ -69,7 +69,7 @@ func TestBackupsAreRefusedBeforeAnybodyIsAsked(t *testing.T) {
 	}
 }
 
-// Nobody answers at the endpoint: whoever was let through fails there.
+// The endpoint is unreachable, so a confirmed command fails there.
 func TestOverwritingKeysIsConfirmedByTyping(t *testing.T) {
 	dir := backUp(t)
 	const refused, let = 2, 5

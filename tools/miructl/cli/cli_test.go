@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestClusterStatusForPeople(t *testing.T) {
+func TestClusterStatusAsText(t *testing.T) {
 	got := twoShards().start(t).run("cluster", "status")
 	want := `cluster 0000000000000abc: running
 
@@ -74,16 +74,16 @@ func TestClusterStatusSaysWhatWasSettled(t *testing.T) {
 	}
 }
 
-func TestHealthNamesWhatAPersonMustDo(t *testing.T) {
+func TestHealthListsRequiredActions(t *testing.T) {
 	for _, c := range []struct {
 		findings []*pdpb.Finding
 		whole    uint32
 		want     said
 	}{
 		{nil, 2, said{code: 0, out: "healthy\nnothing to do\n"}},
-		{nil, 1, said{code: 0, out: "not settled yet\n! 1 of 2 shards at the target of 3 replicas; the others are being given theirs\nnothing to do\n"}},
+		{nil, 1, said{code: 0, out: "not settled yet\n! 1 of 2 shards at the target of 3 replicas; replicas are being added to the others\nnothing to do\n"}},
 		{[]*pdpb.Finding{{What: "a is late"}}, 2, said{code: 0, out: "not settled yet\n! a is late\nnothing to do\n"}},
-		{[]*pdpb.Finding{{What: "b is down", Todo: "start b"}}, 2, said{code: 6, out: "needs a person\n! b is down\n  to do: start b\n"}},
+		{[]*pdpb.Finding{{What: "b is down", Todo: "start b"}}, 2, said{code: 6, out: "action required\n! b is down\n  to do: start b\n"}},
 		{
 			[]*pdpb.Finding{{What: "c is lost", Outage: true}, {What: "a is late"}},
 			2,
@@ -96,7 +96,7 @@ func TestHealthNamesWhatAPersonMustDo(t *testing.T) {
 	}
 }
 
-func TestAKeyIsFoundWithWhoLeadsIt(t *testing.T) {
+func TestAKeyIsFoundWithItsLeader(t *testing.T) {
 	f := twoShards().start(t)
 	expect(t, f.run("shard", "key", "hello"), said{code: 0, out: "hello (hash 248bfa47) is in shard 1; leader: store 1; others: 2 (3)\n"})
 	if got := f.run("shard", "key", "{hello}:x", "-o", "json"); !strings.Contains(got.out, `"shard": 1,`) {
@@ -104,7 +104,7 @@ func TestAKeyIsFoundWithWhoLeadsIt(t *testing.T) {
 	}
 }
 
-func TestStoresForPeople(t *testing.T) {
+func TestStoresAsText(t *testing.T) {
 	got := twoShards().start(t).run("store", "ls")
 	want := `ID   ADDR             STATE   BOOT   REPLICAS   LEADERS       LOG                  FREE   REPORTED
  1   127.0.0.1:7610   up         4          2         1   2.0 KiB   1.5 GiB of 10.0 GiB   now
@@ -113,7 +113,7 @@ func TestStoresForPeople(t *testing.T) {
 	expect(t, got, said{code: 0, out: want})
 }
 
-func TestShardsForPeople(t *testing.T) {
+func TestShardsAsText(t *testing.T) {
 	got := twoShards().start(t).run("shard", "ls")
 	want := `ID   HASHES              LEADER    OTHERS    TERM   GEN   KEYS      SIZE
  1   00000000-7fffffff   store 1   2 (3)        7     1      5   2.0 KiB
@@ -181,7 +181,7 @@ func TestWithoutAPlacementDriverTheClusterIsNotSaidToBeGone(t *testing.T) {
 	router := f.addr
 	f.addr = "127.0.0.1:1"
 	got := run("cluster", "health", "--endpoints", router, "--timeout", "200ms")
-	if got.code != 5 || !strings.Contains(got.err, "no placement driver answers") || strings.Contains(got.err, "nobody answers") {
+	if got.code != 5 || !strings.Contains(got.err, "no placement driver answers") || strings.Contains(got.err, "cannot reach the cluster") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -209,7 +209,7 @@ func TestExitCodesAndRemedies(t *testing.T) {
 		{"no such shard", f.run("shard", "get", "9"), 6, "there is no shard 9"},
 		{"no router", f.run("kv", "get", "a", "--timeout", "100ms"), 5, "knows no router"},
 		{"refused", refusing.run("store", "ls"), 3, "no such thing"},
-		{"nobody there", run("store", "ls", "--endpoints", "127.0.0.1:1", "--timeout", "200ms"), 5, "nobody answers for the cluster at 127.0.0.1:1"},
+		{"no server", run("store", "ls", "--endpoints", "127.0.0.1:1", "--timeout", "200ms"), 5, "cannot reach the cluster at 127.0.0.1:1"},
 		{"half a certificate", f.run("store", "ls", "--tls-cert", "x"), 1, "--tls-key"},
 	} {
 		if c.got.code != c.code || !strings.Contains(c.got.err, c.err) || !strings.HasPrefix(c.got.err, "miructl: ") {
@@ -243,7 +243,7 @@ func TestEndpointsComeFromTheEnvironmentUnlessGiven(t *testing.T) {
 	}
 }
 
-func TestEndpointsComeFromTheProfileIfNobodySaysOtherwise(t *testing.T) {
+func TestEndpointsDefaultToTheProfile(t *testing.T) {
 	f := twoShards().start(t)
 	file := filepath.Join(t.TempDir(), "profile.yaml")
 	t.Setenv("MIRUVOR_PROFILE", file)

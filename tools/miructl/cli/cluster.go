@@ -18,7 +18,7 @@ import (
 func newCluster(e *env) *cobra.Command {
 	status := &cobra.Command{
 		Use:   "status",
-		Short: "Show how the cluster is, and what needs a person",
+		Short: "Show the cluster's status and issues",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -31,7 +31,7 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "The cluster as a whole", status, newHealth(e), newLevel(e))
+	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e))
 }
 
 type clusterView struct {
@@ -87,7 +87,7 @@ func viewCluster(a *pdpb.ClusterStatusResponse) clusterView {
 	return v
 }
 
-// list makes an empty list of nothing, for scripts that count.
+// list replaces nil by an empty list, so that JSON has [] and not null.
 func list(words []string) []string { return append([]string{}, words...) }
 
 func (v clusterView) show(out io.Writer) {

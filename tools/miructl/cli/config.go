@@ -36,7 +36,7 @@ func newConfig(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("config", "Settings of the cluster that can change while it runs", get, newConfigSet(e))
+	return group("config", "Get and set dynamic cluster settings", get, newConfigSet(e))
 }
 
 func newConfigSet(e *env) *cobra.Command {

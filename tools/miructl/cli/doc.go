@@ -1,4 +1,5 @@
-// Package cli is the command tree of miructl: flags, calls, tables, exit codes.
+// Package cli is the command tree of miructl. Register commands in root.go; global flags are
+// in env.go, exit codes in exit.go and output formats in output.go.
 //
 // A command asks the cluster, turns the answer into a view, a plain struct whose
 // JSON names are documented in docs/cli.md, and shows it as a table, as JSON or

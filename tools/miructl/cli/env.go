@@ -17,23 +17,23 @@ import (
 
 const defaultEndpoint = "localhost:7400"
 
-// env is what every command shares: where the cluster is and how to answer.
+// env holds the endpoints and output options that all commands share.
 type env struct {
 	endpoints []string
 	timeout   time.Duration
 	output    string
 	tls       tlsconfig.Files
-	// found: somebody has said where the placement drivers are.
+	// found is set once the placement drivers are discovered.
 	found bool
 }
 
 func (e *env) addFlags(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&e.endpoints, "endpoints", nil,
 		"routers or placement drivers, host:port (default $MIRUVOR_ENDPOINTS, else those of the profile, else "+defaultEndpoint+")")
-	flags.DurationVar(&e.timeout, "timeout", 10*time.Second, "how long to wait for one answer")
-	flags.StringVarP(&e.output, "output", "o", outputTable, "how to answer: table, json or yaml")
-	flags.StringVar(&e.tls.CA, "tls-ca", "", "the authority that servers' certificates must come from (PEM)")
-	flags.StringVar(&e.tls.Cert, "tls-cert", "", "the certificate to show to servers (PEM)")
+	flags.DurationVar(&e.timeout, "timeout", 10*time.Second, "timeout of one request")
+	flags.StringVarP(&e.output, "output", "o", outputTable, "output format: table, json or yaml")
+	flags.StringVar(&e.tls.CA, "tls-ca", "", "CA certificate for verifying servers (PEM)")
+	flags.StringVar(&e.tls.Cert, "tls-cert", "", "client certificate (PEM)")
 	flags.StringVar(&e.tls.Key, "tls-key", "", "the key of --tls-cert (PEM)")
 }
 
@@ -98,17 +98,17 @@ func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
 	return pd, nil
 }
 
-// explain adds what a person should look at when nobody answers.
+// explain adds a remedy to a connection error.
 func (e *env) explain(err error) error {
 	if pdclient.Refused(err) || errors.Is(err, context.Canceled) {
 		return err
 	}
 	if pdclient.Answered(err) {
-		return unreachable{fmt.Errorf("the placement drivers answer and none of them leads: are most of them running? %w", err)}
+		return unreachable{fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w", err)}
 	}
 	if e.found {
-		return unreachable{fmt.Errorf("no placement driver answers, and the rest of the cluster goes on without: is miruvor-pd running? %w", err)}
+		return unreachable{fmt.Errorf("no placement driver answers; the rest of the cluster keeps serving: is miruvor-pd running? %w", err)}
 	}
-	return unreachable{fmt.Errorf("nobody answers for the cluster at %s: is it running (miructl playground starts one), and is --endpoints right? %w",
+	return unreachable{fmt.Errorf("cannot reach the cluster at %s: is it running (miructl playground starts one), and is --endpoints right? %w",
 		strings.Join(e.endpoints, ", "), err)}
 }

@@ -17,18 +17,18 @@ const (
 	codeUsage       = 2   // the command line is wrong; nothing was done
 	codeRefused     = 3   // the cluster refused; surely no effect
 	codeUnknown     = 4   // may or may not have had its effect
-	codeUnreachable = 5   // nobody answered
+	codeUnreachable = 5   // no server answered
 	codeNo          = 6   // a negative answer: no such key, condition does not hold, files differ
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
-// misuse is an argument that makes no sense.
+// misuse is an invalid argument.
 type misuse struct{ error }
 
 // negative is an answer that a script may want to branch on.
 type negative struct{ error }
 
-// unreachable says that nobody answered.
+// unreachable means that no server answered.
 type unreachable struct{ error }
 
 func (u unreachable) Unwrap() error { return u.error }
@@ -53,7 +53,7 @@ func (s silentError) Unwrap() error { return s.error }
 func codeOf(ctx context.Context, err error) int {
 	var wrong misuse
 	var no negative
-	var nobody unreachable
+	var down unreachable
 	switch {
 	case ctx.Err() != nil:
 		return codeInterrupted
@@ -63,7 +63,7 @@ func codeOf(ctx context.Context, err error) int {
 		return codeUsage
 	case errors.As(err, &no):
 		return codeNo
-	case errors.As(err, &nobody):
+	case errors.As(err, &down):
 		return codeUnreachable
 	case errors.Is(err, client.ErrRefused), pdclient.Refused(err):
 		return codeRefused

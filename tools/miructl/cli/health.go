@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,10 +17,10 @@ import (
 func newHealth(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "health",
-		Short: "Say whether all is well, and what a person must do if not",
-		Long: `Say whether all is well, and what a person must do if not. Exit code 6: a person
-must do something, or some keys cannot be read or written. What passes by itself
-is told and ends with 0.`,
+		Short: "Check the cluster's health and list required actions",
+		Long: `Check the cluster's health and list required actions. Exit code 6: action is
+required, or some keys cannot be read or written. Transient issues are listed
+with exit code 0.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -31,7 +32,7 @@ is told and ends with 0.`,
 				if err := e.show(cmd, view, view.show); err != nil {
 					return err
 				}
-				if view.Health == unavailable || view.Health == needsAPerson {
+				if view.Health == unavailable || view.Health == actionRequired {
 					return silentError{negative{errors.New(view.Health)}}
 				}
 				return nil
@@ -40,49 +41,49 @@ is told and ends with 0.`,
 	}
 }
 
-// The words for how a cluster is, the worst first.
+// Health states, worst first. Scripts match these values in the JSON output.
 const (
-	unavailable  = "some keys are unavailable"
-	needsAPerson = "needs a person"
-	unsettled    = "not settled yet"
-	healthy      = "healthy"
+	unavailable    = "some keys are unavailable"
+	actionRequired = "needs a person"
+	unsettled      = "not settled yet"
+	healthy        = "healthy"
 )
 
 type healthView struct {
-	Health   string        `json:"health"`
-	Findings []findingView `json:"findings"`
+	Health   string      `json:"health"`
+	Findings []issueView `json:"findings"`
 }
 
-type findingView struct {
+type issueView struct {
 	What   string `json:"what"`
 	Todo   string `json:"todo"` // empty: nothing, it passes by itself
 	Outage bool   `json:"outage"`
 }
 
 func viewHealth(a *pdpb.ClusterStatusResponse) healthView {
-	v := healthView{Health: healthy, Findings: []findingView{}}
+	v := healthView{Health: healthy, Findings: []issueView{}}
 	outage, task := false, false
 	for _, d := range a.Details {
-		v.Findings = append(v.Findings, findingView{d.What, d.Todo, d.Outage})
+		v.Findings = append(v.Findings, issueView{d.What, d.Todo, d.Outage})
 		outage, task = outage || d.Outage, task || d.Todo != ""
 	}
 	switch {
 	case outage:
 		v.Health = unavailable
 	case task:
-		v.Health = needsAPerson
+		v.Health = actionRequired
 	case len(a.Details) > 0 || a.ShardsFullyReplicated < a.ShardsTotal:
 		v.Health = unsettled
 	}
 	if v.Health == unsettled && len(a.Details) == 0 {
-		v.Findings = append(v.Findings, findingView{What: fmt.Sprintf("%d of %s at the target of %s; the others are being given theirs",
+		v.Findings = append(v.Findings, issueView{What: fmt.Sprintf("%d of %s at the target of %s; replicas are being added to the others",
 			a.ShardsFullyReplicated, plural.Of(a.ShardsTotal, "shard"), plural.Of(a.ReplicasWanted, "replica"))})
 	}
 	return v
 }
 
 func (v healthView) show(out io.Writer) {
-	fmt.Fprintln(out, v.Health)
+	fmt.Fprintln(out, strings.Replace(v.Health, actionRequired, "action required", 1))
 	todo := 0
 	for _, f := range v.Findings {
 		fmt.Fprintln(out, "! "+f.What)

@@ -23,7 +23,7 @@ func newHot(e *env) *cobra.Command {
 		Use: "hot", Short: "Show the shards and stores with the most traffic", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 0 || span <= 0 {
-				return misuse{fmt.Errorf("--limit %d, --span %v: neither can be negative, and a span takes time", limit, span)}
+				return misuse{fmt.Errorf("--limit %d, --span %v: the limit cannot be negative, and the span must be positive", limit, span)}
 			}
 			before, err := e.listShards(cmd.Context())
 			if err != nil {
@@ -43,8 +43,8 @@ func newHot(e *env) *cobra.Command {
 			return e.show(cmd, view, view.show)
 		},
 	}
-	c.Flags().IntVar(&limit, "limit", 10, "at most so many shards")
-	c.Flags().DurationVar(&span, "span", 2*time.Second, "measure for so long")
+	c.Flags().IntVar(&limit, "limit", 10, "maximum number of shards to show")
+	c.Flags().DurationVar(&span, "span", 2*time.Second, "how long to measure")
 	return c
 }
 
@@ -85,7 +85,7 @@ func viewHot(before, after []*pdpb.ShardStatus, took time.Duration, limit int) h
 	for _, s := range after {
 		was, is := then[s.Shard.Id], leaderReport(s)
 		if is == nil || was.GetPeer() != is.Peer || is.ReadsServed < was.ReadsServed || is.WritesServed < was.WritesServed {
-			continue // counters began anew, under another leader or in another process
+			continue // a leader change or a restart reset the counters
 		}
 		t := trafficView{
 			ID: s.Shard.Id, Leader: uint64(ident.PeerID(is.Peer).Store()),

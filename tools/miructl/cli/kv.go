@@ -120,9 +120,9 @@ func newKVCas(e *env) *cobra.Command {
 	var stdin bool
 	cmd := &cobra.Command{
 		Use:   "cas KEY OLD NEW",
-		Short: "Write a key if it holds a value",
-		Long: `Write NEW if the key holds OLD, all in one step. kv put has other conditions.
-Exit code 6: it holds another value, or there is no such key.`,
+		Short: "Compare and swap the value of a key",
+		Long: `Atomically write NEW if the key holds OLD. kv put has other conditions.
+Exit code 6: the key holds another value or does not exist.`,
 		Args: cobra.ExactArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if stdin && args[2] != "-" {

@@ -25,14 +25,15 @@ func newKVLoad(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "load FILE",
 		Short: "Write every record of a file",
-		Long: `Write every record of a file, one "key<TAB>value" per line, with \t, \n, \\ and
-\xNN for bytes that would not fit a line. FILE - is standard input. Of a key
-that stands there several times the last line wins. Writes whose outcome is
-unknown are tried again: nobody else should write these keys meanwhile.
+		Long: `Write every record of a file, one "key<TAB>value" per line, with the escapes \t,
+\n, \\ and \xNN. FILE - is standard input. If a key is repeated, the last line wins.
+Writes with an unknown outcome are retried, so no other client should write these
+keys during the load.
 
 The file may be UTF-8 or UTF-16 with a byte order mark, with Unix or Windows
-line ends. It is checked before the first write, unless it is a pipe. A load
-that ends early names the line to resume from.`,
+line ends. By default, bytes that are not UTF-8 are loaded unchanged, with a warning.
+The file is checked before the first write, unless it is a pipe. A load that ends
+early names the line to resume from.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.timeout
@@ -52,9 +53,9 @@ func newKVVerify(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Compare the records of a file with the cluster",
-		Long: `Read the key of every record of a file, in the form of kv load, and report those
-that are missing or hold another value. Exit code 6: some do. Keys that are not
-in the file are not looked at.`,
+		Long: `Read a file in the format of kv load, and report keys that are missing from the
+cluster or hold another value. Keys that are not in the file are ignored.
+Exit code 6: there are differences.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.timeout
@@ -73,8 +74,8 @@ func addBulkFlags(cmd *cobra.Command, o *bulk.Options, text *kvtext.Options) {
 	cmd.Flags().StringVar((*string)(&text.Format), "format", string(kvtext.Auto),
 		"auto, escaped (as kv scan prints), tsv (a spreadsheet's export), keys (one per line) or bytes (escaped, not text)")
 	cmd.Flags().IntVar(&text.FromLine, "from-line", 1, "the first line to read: skips a header, or resumes a load")
-	cmd.Flags().IntVar(&o.Inflight, "inflight", 256, "calls under way at a time")
-	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to try again with one record before giving up")
+	cmd.Flags().IntVar(&o.Inflight, "inflight", 256, "maximum concurrent requests")
+	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to retry one record")
 }
 
 type bulkView struct {

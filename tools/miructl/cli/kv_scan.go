@@ -35,14 +35,14 @@ bytes that a terminal cannot show are \xNN. With -o json, one object per line.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&prefix, "prefix", "", "only keys that begin so")
-	flags.Uint64Var(&r.Limit, "limit", 0, "so many records at most (default all)")
+	flags.StringVar(&prefix, "prefix", "", "only keys with this prefix")
+	flags.Uint64Var(&r.Limit, "limit", 0, "maximum number of records (default all)")
 	flags.BoolVar(&r.Reverse, "reverse", false, "from the last key to the first")
 	flags.BoolVar(&r.KeysOnly, "keys-only", false, "leave the values out")
 	return cmd
 }
 
-// scan prints what comes; what was printed before an error is right.
+// scan prints records as they arrive. Those printed before an error are valid.
 func (e *env) scan(ctx context.Context, kv *client.Client, r client.Range, to io.Writer) (err error) {
 	out := bufio.NewWriterSize(to, 64<<10)
 	defer func() {

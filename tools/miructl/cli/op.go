@@ -15,21 +15,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// historyShown is how many ended operators are asked for, unless told otherwise.
+// historyShown is the default number of finished operations to list.
 const historyShown = 100
 
 func newOp(e *env) *cobra.Command {
 	var history uint32
 	ls := &cobra.Command{
-		Use: "ls", Short: "List what is under way: operators, moves that were asked for, drains", Args: cobra.NoArgs,
+		Use: "ls", Short: "List running operations, requested moves and drains", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return e.showOperators(cmd, 0) },
 	}
 	past := &cobra.Command{
-		Use: "history", Short: "List the operators that ended, the latest first", Args: cobra.NoArgs,
+		Use: "history", Short: "List finished operations, newest first", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return e.showOperators(cmd, history) },
 	}
-	past.Flags().Uint32Var(&history, "limit", historyShown, "at most so many")
-	return group("op", "What is being done to shards", ls, past, cancelOp(e), watchOps(e))
+	past.Flags().Uint32Var(&history, "limit", historyShown, "maximum number of operations to show")
+	return group("op", "Inspect and cancel operations on shards", ls, past, cancelOp(e), watchOps(e))
 }
 
 func (e *env) showOperators(cmd *cobra.Command, history uint32) error {
@@ -49,12 +49,12 @@ func (e *env) showOperators(cmd *cobra.Command, history uint32) error {
 func cancelOp(e *env) *cobra.Command {
 	var shard uint64
 	c := &cobra.Command{
-		Use: "cancel (NUMBER | --shard ID)", Short: "End an operator; what it left half done is finished or undone",
+		Use: "cancel (NUMBER | --shard ID)", Short: "Cancel an operation; partial changes are completed or rolled back",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			req := &pdpb.CancelOperatorRequest{Shard: shard}
 			if (len(args) == 1) == (shard != 0) {
-				return misuse{fmt.Errorf("name an operator by its number (miructl op ls), or --shard")}
+				return misuse{fmt.Errorf("name an operation by its number (miructl op ls), or --shard")}
 			}
 			if len(args) == 1 {
 				if req.Number, err = idOf(args[0], "op"); err != nil {
@@ -68,17 +68,17 @@ func cancelOp(e *env) *cobra.Command {
 				if shard != 0 {
 					return e.showStatement(cmd, fmt.Sprintf("the change of shard %d is cancelled", shard))
 				}
-				return e.showStatement(cmd, fmt.Sprintf("operator %d is cancelled", req.Number))
+				return e.showStatement(cmd, fmt.Sprintf("operation %d is cancelled", req.Number))
 			})
 		},
 	}
-	c.Flags().Uint64Var(&shard, "shard", 0, "whatever is under way or asked for of this shard")
+	c.Flags().Uint64Var(&shard, "shard", 0, "cancel the running or requested change of this shard")
 	return c
 }
 
 func watchOps(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "watch", Short: "Follow operators as they begin and end, until nothing is under way", Args: cobra.NoArgs,
+		Use: "watch", Short: "Follow operations until none is running", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			shown := map[uint64]string{}
 			ended := map[uint64]bool{}
@@ -96,7 +96,7 @@ func watchOps(e *env) *cobra.Command {
 				}
 				for _, op := range answer.History {
 					if !first && !ended[op.Number] {
-						fmt.Fprintf(cmd.OutOrStdout(), "operator %d, shard %d: %s\n", op.Number, op.Shard, op.Outcome)
+						fmt.Fprintf(cmd.OutOrStdout(), "operation %d, shard %d: %s\n", op.Number, op.Shard, op.Outcome)
 					}
 					ended[op.Number] = true
 				}
@@ -194,7 +194,7 @@ func viewWish(w *pdpb.Wish) wishView {
 }
 
 func (w wishView) text() string {
-	text := fmt.Sprintf("asked for at %s: shard %d: %s", w.Since, w.Shard, w.Action)
+	text := fmt.Sprintf("requested at %s: shard %d: %s", w.Since, w.Shard, w.Action)
 	if w.From != 0 {
 		text += fmt.Sprintf(" from store %d", w.From)
 	}
@@ -269,16 +269,16 @@ func (v operatorView) bytesText() string {
 	return text
 }
 
-// progress is one line on how far an operator is.
+// progress describes an operation's progress in one line.
 func (v operatorView) progress() string {
-	line := fmt.Sprintf("operator %d, shard %d (%s): %s", v.Number, v.Shard, v.Why, v.stepText())
+	line := fmt.Sprintf("operation %d, shard %d (%s): %s", v.Number, v.Shard, v.Why, v.stepText())
 	if copied := v.bytesText(); copied != "" {
 		line += ", " + copied
 	}
 	return line
 }
 
-// print shows an operator that was begun, or would be.
+// print shows a started or planned operation.
 func (v operatorView) show(out io.Writer) {
 	for _, s := range v.Statement {
 		fmt.Fprintln(out, s)
@@ -286,7 +286,7 @@ func (v operatorView) show(out io.Writer) {
 	if len(v.Steps) == 0 {
 		return
 	}
-	what := fmt.Sprintf("operator %d", v.Number)
+	what := fmt.Sprintf("operation %d", v.Number)
 	if v.DryRun {
 		what = "would be done"
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 )
 
-// profile is what a file says of the cluster that a person mostly talks to.
+// profile holds the user's default connection settings.
 type profile struct {
 	Endpoints []string `yaml:"endpoints"`
 	TLSCA     string   `yaml:"tls_ca"`
@@ -22,14 +22,13 @@ type profile struct {
 	TLSKey    string   `yaml:"tls_key"`
 }
 
-// readProfile reads the file that MIRUVOR_PROFILE names, else the usual one,
-// which need not be there.
+// readProfile reads the file in MIRUVOR_PROFILE, or else the optional default file.
 func readProfile() (profile, error) {
 	path, named := os.LookupEnv("MIRUVOR_PROFILE")
 	if !named {
 		dir, err := os.UserConfigDir()
 		if err != nil {
-			return profile{}, nil // nobody's home: there is no usual one
+			return profile{}, nil // no home directory, so no default profile
 		}
 		path = filepath.Join(dir, "miruvor", "profile.yaml")
 	}
@@ -52,8 +51,8 @@ func parseProfile(path string, text []byte) (p profile, err error) {
 	return p, nil
 }
 
-// completeFromProfile takes from the profile where the cluster is, unless flags
-// or the environment say so; and how to trust it, unless flags do.
+// completeFromProfile fills in the endpoints and TLS files that flags and the environment left
+// unset.
 func (e *env) completeFromProfile() error {
 	p, err := readProfile()
 	if err != nil {

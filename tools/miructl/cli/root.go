@@ -49,9 +49,9 @@ func newRoot(began *bool) *cobra.Command {
 	var e env
 	root := &cobra.Command{
 		Use:   "miructl",
-		Short: "Ask and steer a Miruvor cluster, read and write its keys, run one on this machine",
-		Long: `Miructl talks to the routers or placement drivers named by --endpoints (either
-will do: both say who else serves the cluster).`,
+		Short: "Manage a Miruvor cluster, read and write its keys, or run one locally",
+		Long: `Miructl connects to the routers or placement drivers in --endpoints, and
+discovers the rest of the cluster from them.`,
 		Version:       version.String("miructl"),
 		SilenceErrors: true,
 		SilenceUsage:  true,

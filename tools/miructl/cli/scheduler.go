@@ -28,15 +28,15 @@ func newScheduler(e *env) *cobra.Command {
 		},
 	}
 	var pauseFor time.Duration
-	pause := steerScheduler(e, "pause NAME", "Have a scheduler plan nothing more; what it began goes on", func(name string) *pdpb.SteerSchedulerRequest {
+	pause := steerScheduler(e, "pause NAME", "Pause a scheduler; its running operations continue", func(name string) *pdpb.SteerSchedulerRequest {
 		return &pdpb.SteerSchedulerRequest{Name: name, Pause: true, ForMs: uint64(pauseFor.Milliseconds())}
 	})
-	endsBySelf(pause, &pauseFor, "resume by itself after so long (default never)")
-	resume := steerScheduler(e, "resume NAME", "Let a paused scheduler go on", func(name string) *pdpb.SteerSchedulerRequest {
+	addDurationFlag(pause, &pauseFor, "resume automatically after this duration (default never)")
+	resume := steerScheduler(e, "resume NAME", "Resume a paused scheduler", func(name string) *pdpb.SteerSchedulerRequest {
 		return &pdpb.SteerSchedulerRequest{Name: name}
 	})
 	why := &cobra.Command{
-		Use: "why (shard | store) ID", Short: "Say what each scheduler thinks of a shard or a store, and what refuses each candidate",
+		Use: "why (shard | store) ID", Short: "Explain placement decisions for a shard or a store",
 		Args: cobra.ExactArgs(2), ValidArgs: []string{"shard", "store"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := idOf(args[1], args[0])
@@ -62,28 +62,28 @@ func newScheduler(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("scheduler", "What decides where replicas are", ls, pause, resume, why)
+	return group("scheduler", "Inspect and control replica placement", ls, pause, resume, why)
 }
 
 // newHalt and newUnhalt stop and start all schedulers at once.
 func newHalt(e *env) *cobra.Command {
 	var pauseFor time.Duration
-	c := steerScheduler(e, "halt", "Have all schedulers plan nothing more, repair too", func(string) *pdpb.SteerSchedulerRequest {
+	c := steerScheduler(e, "halt", "Halt all schedulers, including repair", func(string) *pdpb.SteerSchedulerRequest {
 		return &pdpb.SteerSchedulerRequest{Pause: true, ForMs: uint64(pauseFor.Milliseconds())}
 	})
-	endsBySelf(c, &pauseFor, "end by itself after so long (default never)")
+	addDurationFlag(c, &pauseFor, "end the halt automatically after this duration (default never)")
 	return c
 }
 
 func newUnhalt(e *env) *cobra.Command {
-	return steerScheduler(e, "unhalt", "Let the schedulers go on", func(string) *pdpb.SteerSchedulerRequest {
+	return steerScheduler(e, "unhalt", "Resume scheduling after a halt", func(string) *pdpb.SteerSchedulerRequest {
 		return &pdpb.SteerSchedulerRequest{}
 	})
 }
 
-// endsBySelf lets a pause have an end. One that is over at once would be none, or
-// one for ever.
-func endsBySelf(c *cobra.Command, after *time.Duration, about string) {
+// addDurationFlag adds --for. It rejects durations so short that they would mean no pause, or
+// an endless one.
+func addDurationFlag(c *cobra.Command, after *time.Duration, about string) {
 	c.Flags().DurationVar(after, "for", 0, about)
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if c.Flags().Changed("for") && *after < time.Second {
@@ -168,7 +168,7 @@ func (v schedulersView) show(out io.Writer) {
 		}
 		rows = append(rows, table.Row{s.Name, state, s.Running, s.About})
 	}
-	grid(out, table.Row{"name", "state", "operators", "what for"}, rows, "operators")
+	grid(out, table.Row{"name", "state", "operations", "what for"}, rows, "operations")
 }
 
 type whyView struct {

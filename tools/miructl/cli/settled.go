@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// settledView is what was settled when the cluster was made and never changes:
-// what it withstands, and on what its reads rest.
+// settledView holds the durability and read settings that are fixed at bootstrap.
 type settledView struct {
 	RaftLog           string `json:"raft_log"`
 	WALSync           string `json:"wal_sync"`

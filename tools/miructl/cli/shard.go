@@ -34,7 +34,7 @@ func newShard(e *env) *cobra.Command {
 	}
 	byKey := &cobra.Command{
 		Use:   "key KEY",
-		Short: "Say which shard holds a key, and who leads it",
+		Short: "Show the shard and the leader for a key",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -70,8 +70,8 @@ func newShard(e *env) *cobra.Command {
 		},
 	}
 	get.Flags().StringVar(&key, "key", "", "a key that the shard holds")
-	return group("shard", "The shards and where their replicas live",
-		append([]*cobra.Command{ls, get, byKey, newShardRecover(e)}, steerShards(e)...)...)
+	return group("shard", "Inspect, move and recover shards",
+		append([]*cobra.Command{ls, get, byKey, newShardRecover(e)}, shardAdminCommands(e)...)...)
 }
 
 // findShard asks for the shard named by args, else for the one that holds key.

@@ -15,27 +15,27 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// recovering is what `shard recover` was asked.
-type recovering struct {
+// recoverOptions holds the flags of `shard recover`.
+type recoverOptions struct {
 	dead    []uint
 	commit  bool
 	confirm string
 }
 
 func newShardRecover(e *env) *cobra.Command {
-	var r recovering
+	var r recoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover ID [--dead STORE,...] [--commit]",
-		Short: "Form a shard anew by force, and say first what may be lost",
-		Long: `Form a shard anew that stays down because a store which may have acknowledged more
-than all others does not come back.
+		Short: "Force the recovery of a shard; may lose writes",
+		Long: `Force the recovery of a shard that is waiting for a lost store. That store may hold
+acknowledged writes that no other store has.
 
-Without --commit nothing is changed: it says what would be done and what may be
-lost. With --commit it says so again and asks for a sentence to be typed.
+Without --commit, the command only shows the plan and what may be lost. With
+--commit, it also asks for confirmation and starts the recovery.
 
-A shard that can be formed anew without a loss is formed by the placement driver
-itself, without being asked. Start every store that can be started before you use
-this. A store that comes back afterwards gives up what it alone had.`,
+The placement driver recovers a shard automatically if no write can be lost, so
+start every store you can first. A store that returns after a forced recovery
+discards the writes that only it had.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
@@ -45,13 +45,13 @@ this. A store that comes back afterwards gives up what it alone had.`,
 			return e.recoverShard(cmd, id, r)
 		},
 	}
-	cmd.Flags().UintSliceVar(&r.dead, "dead", nil, "`stores` that will never come back; they are banned from the cluster for ever")
-	cmd.Flags().BoolVar(&r.commit, "commit", false, "do it, after the sentence was typed")
-	cmd.Flags().StringVar(&r.confirm, "confirm", "", "the `sentence`, for scripts; otherwise it is asked for")
+	cmd.Flags().UintSliceVar(&r.dead, "dead", nil, "`stores` that will never return; they are banned permanently")
+	cmd.Flags().BoolVar(&r.commit, "commit", false, "run the recovery after confirmation")
+	cmd.Flags().StringVar(&r.confirm, "confirm", "", "confirmation `sentence`, for scripts (default prompt)")
 	return cmd
 }
 
-func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recovering) error {
+func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) error {
 	request := &pdpb.RecoverShardRequest{Shard: id}
 	for _, store := range r.dead {
 		request.DeadStores = append(request.DeadStores, uint64(store))
@@ -82,7 +82,7 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recovering) error {
 	}
 	view = viewRecovery(said, r)
 	return e.show(cmd, view, func(out io.Writer) {
-		fmt.Fprintf(out, "shard %d is being formed anew; miructl shard get %d shows how far it is\n", id, id)
+		fmt.Fprintf(out, "shard %d is being recovered; miructl shard get %d shows the progress\n", id, id)
 	})
 }
 
@@ -96,8 +96,8 @@ func (e *env) askToRecover(ctx context.Context, request *pdpb.RecoverShardReques
 	return said, err
 }
 
-// confirmed reports, as an error, that the sentence was not typed.
-func (r *recovering) confirmed(in io.Reader, ask io.Writer, sentence string) error {
+// confirmed returns an error unless the confirmation sentence was typed.
+func (r *recoverOptions) confirmed(in io.Reader, ask io.Writer, sentence string) error {
 	typed := r.confirm
 	if typed == "" {
 		fmt.Fprintf(ask, "\nType %q to go on: ", sentence)
@@ -124,7 +124,7 @@ type recoveryView struct {
 	command string
 }
 
-func viewRecovery(said *pdpb.RecoverShardResponse, r recovering) recoveryView {
+func viewRecovery(said *pdpb.RecoverShardResponse, r recoverOptions) recoveryView {
 	v := recoveryView{
 		Shard: said.Shard, Generation: said.Generation, Statement: append([]string{}, said.Statement...), Loss: append([]string{}, said.Loss...),
 		Sentence:  fmt.Sprintf("lose writes of shard %d", said.Shard),
@@ -152,7 +152,7 @@ func (v recoveryView) show(out io.Writer) {
 	}
 	fmt.Fprintln(out, "\nThis may be lost:")
 	if len(v.Loss) == 0 {
-		fmt.Fprintln(out, "  nothing that is known of; the placement driver waits for it all the same, see miructl cluster status")
+		fmt.Fprintln(out, "  no known writes, but the placement driver is still waiting; see miructl cluster status")
 	}
 	for _, line := range v.Loss {
 		fmt.Fprintln(out, "  "+line)

@@ -33,7 +33,7 @@ func newStore(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("store", "The storage nodes", append([]*cobra.Command{ls}, steerStores(e)...)...)
+	return group("store", "Inspect and manage storage nodes", append([]*cobra.Command{ls}, storeAdminCommands(e)...)...)
 }
 
 type storesView struct {
@@ -78,7 +78,7 @@ func viewStore(s *pdpb.StoreStatus) storeView {
 	}
 }
 
-// labelsOf are a store's own labels, and over them those that a person gave it.
+// labelsOf returns a store's own labels, overridden by the administrator's.
 func labelsOf(s *metapb.Store) map[string]string {
 	labels := maps.Clone(s.GetLabels())
 	for name, value := range s.GetGivenLabels() {

@@ -19,11 +19,10 @@ import (
 func newWatch(e *env) *cobra.Command {
 	var interval time.Duration
 	c := &cobra.Command{
-		Use: "watch", Short: "Show stores, shards, traffic and what is under way, live",
-		Long: `Show the cluster live, in the terminal: stores, shards by leader, traffic, operators
-under way, and what needs a person. q ends it, s shows the shards, the arrow keys
-scroll. Where the output is no terminal, or with -o json or yaml, it shows the
-cluster once.`,
+		Use: "watch", Short: "Show stores, shards, traffic and operations, live",
+		Long: `Show the cluster live: stores, shards by leader, traffic, running operations and
+issues. q quits, s shows the shards, the arrow keys scroll. If the output is not a
+terminal, or with -o json or yaml, the cluster is shown once.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval < 100*time.Millisecond {
@@ -44,7 +43,7 @@ cluster once.`,
 			return err
 		},
 	}
-	c.Flags().DurationVar(&interval, "interval", time.Second, "how often to look")
+	c.Flags().DurationVar(&interval, "interval", time.Second, "refresh interval")
 	return c
 }
 
@@ -54,7 +53,7 @@ type watchScreen struct {
 	ctx      context.Context
 	interval time.Duration
 
-	seen          *sight
+	seen          *snapshot
 	shards        bool
 	width, height int // 0: not known
 	top           int // the first line shown
@@ -81,7 +80,7 @@ func (s *watchScreen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		case "up", "k":
 			s.top--
 		}
-	case *sight:
+	case *snapshot:
 		s.seen = msg
 		return s, tea.Tick(s.interval, func(time.Time) tea.Msg { return watchTick{} })
 	case watchTick:
@@ -109,8 +108,8 @@ func (s *watchScreen) View() string {
 	return strings.Join(lines[s.top:s.top+room], "\n") + "\n" + keys
 }
 
-// sight is the cluster as one look saw it.
-type sight struct {
+// snapshot is the state of the cluster at one refresh.
+type snapshot struct {
 	at     time.Time
 	status *pdpb.ClusterStatusResponse
 	stores []*pdpb.StoreStatus
@@ -120,9 +119,9 @@ type sight struct {
 	err    error
 }
 
-// look asks for everything. Traffic is counted since the look before.
-func (e *env) look(ctx context.Context, before *sight) *sight {
-	s := &sight{at: time.Now()}
+// look fetches a snapshot. Traffic is counted since the previous one.
+func (e *env) look(ctx context.Context, before *snapshot) *snapshot {
+	s := &snapshot{at: time.Now()}
 	s.err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		stores, err := pd.ListStores(ctx)
 		if err != nil {
@@ -154,7 +153,7 @@ type watchView struct {
 	Operators operatorsView `json:"operators"`
 }
 
-func (s *sight) view() watchView {
+func (s *snapshot) view() watchView {
 	v := watchView{Cluster: viewCluster(s.status), Stores: []storeView{}, Shards: viewShards(s.shards).Shards, Operators: viewOperators(s.ops)}
 	for _, store := range s.stores {
 		v.Stores = append(v.Stores, viewStore(store))

@@ -15,7 +15,7 @@ import (
 
 // render lays the cluster out for a window of the given width; 0 means no
 // limit. Findings come first, so that a low window shows them.
-func (s *sight) render(shards bool, width int) string {
+func (s *snapshot) render(shards bool, width int) string {
 	if s.err != nil {
 		return wrap(fmt.Sprintf("%s  %v\n", s.at.Format(time.TimeOnly), s.err), width)
 	}
@@ -40,7 +40,7 @@ func (s *sight) render(shards bool, width int) string {
 }
 
 // renderStores shortens the bars, then drops the addresses, until the table fits.
-func (s *sight) renderStores(stores []storeView, width int) string {
+func (s *snapshot) renderStores(stores []storeView, width int) string {
 	stores = slices.DeleteFunc(slices.Clone(stores), func(store storeView) bool {
 		return store.State == stateText(metapb.StoreState_STORE_STATE_REMOVED)
 	})
@@ -53,7 +53,7 @@ func (s *sight) renderStores(stores []storeView, width int) string {
 }
 
 // storeTable gives the store with the most replicas a bar of the given length.
-func (s *sight) storeTable(stores []storeView, bar uint32, addresses bool) string {
+func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
 	traffic := map[uint64]trafficView{}
 	for _, t := range s.hot.Stores {
 		traffic[t.ID] = t

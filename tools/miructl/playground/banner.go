@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 )
 
-// banner says where everything is and what to try. The answers shown are those
-// of a cluster in which nobody has changed the first keys.
+// banner prints the addresses and example commands. The example output assumes that the sample
+// keys are unchanged.
 func (p *Playground) banner(took time.Duration) {
 	ctl := p.ctl()
 	data := "kept between runs"

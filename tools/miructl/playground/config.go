@@ -34,7 +34,7 @@ type Config struct {
 	// StartTimeout bounds the wait for the first leaders. Default 60 s, and half
 	// a second for each shard: a store makes its replicas one by one.
 	StartTimeout time.Duration
-	// Out hears what happens. Required.
+	// Out receives progress messages. Required.
 	Out io.Writer
 }
 

@@ -5,13 +5,12 @@
 //	preflight what could go wrong is found before anything is started
 //	run       start, wait until every shard has a leader, write first keys
 //	watch     say when a process died and how to start it again; never do it
-//	stop      router, stores, placement driver; also what a person restarted
+//	stop      router, stores, placement driver; also those restarted by hand
 //
 // A Playground is used by one goroutine. Its data directory belongs to one
 // playground at a time, held by a lock that dies with the process. Children
 // outlive a parent that was killed; the next start finds them in the process
 // table and says how to stop them.
 //
-// It speaks to the cluster over the same protocols as anybody else and imports
-// no service.
+// It uses only the public protocols and imports no service.
 package playground

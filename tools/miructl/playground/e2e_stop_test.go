@@ -32,7 +32,7 @@ func TestEndToEndASecondCtrlCKillsAtOnce(t *testing.T) {
 	if took > 2*time.Second {
 		t.Errorf("after more Ctrl-C it took %v", took)
 	}
-	p.leavesNobody(t)
+	p.expectAllExited(t)
 	for _, s := range p.ready.Stores {
 		if exists(s.DataDir) || exists(s.LogDir) {
 			t.Errorf("store %d left data of an ephemeral playground behind", s.ID)

@@ -268,11 +268,11 @@ func (p *running) interrupt(t *testing.T) {
 	if exists(p.file) {
 		t.Error("the ready file is still there")
 	}
-	p.leavesNobody(t)
+	p.expectAllExited(t)
 }
 
-// ends waits for the end, doing something ten times a second, and returns how long
-// that took. It counts the steps: while the machine stands still none passes.
+// ends waits for the exit, acting ten times a second, and returns how long that took. It
+// counts steps, so a pause of the machine adds no time.
 func (p *running) ends(meanwhile func()) (took time.Duration, err error) {
 	const step = 100 * time.Millisecond
 	over := make(chan error, 1)
@@ -288,8 +288,8 @@ func (p *running) ends(meanwhile func()) (took time.Duration, err error) {
 	}
 }
 
-// leavesNobody looks for each process that the playground had started.
-func (p *running) leavesNobody(t *testing.T) {
+// expectAllExited checks every process that the playground started.
+func (p *running) expectAllExited(t *testing.T) {
 	t.Helper()
 	pids := map[string]int{"placement driver": p.ready.PD[0].PID, "router": p.ready.Routers[0].PID}
 	for _, s := range p.ready.Stores {
@@ -359,7 +359,7 @@ func writeRecords(t *testing.T, file string, n int) {
 	}
 }
 
-// freeBase finds a --port-base whose ports nobody has at the moment.
+// freeBase finds a --port-base whose ports are currently free.
 func freeBase(t *testing.T) string {
 	t.Helper()
 	for range 100 {

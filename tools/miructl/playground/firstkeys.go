@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// firstKeys are there to be looked at.
+// firstKeys are the sample keys of the banner's examples.
 var firstKeys = [...]struct{ key, value string }{
 	{"hello", "world"},
 	{"fruit/apple", "red"},
@@ -35,8 +35,8 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 	return cmp.Or(err, last)
 }
 
-// writeFirstKeys writes the keys that are absent and reads all of them back,
-// through the router. What a person changed in an earlier run stays.
+// writeFirstKeys writes the absent keys and reads all of them back through the router. Changes
+// from an earlier run are preserved.
 func writeFirstKeys(ctx context.Context, router string) error {
 	conn, err := grpc.NewClient("passthrough:///"+router, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

@@ -36,8 +36,7 @@ type plan struct {
 	router node
 }
 
-// ports deals out addresses: those that API conventions fix, moved by the
-// base, or any that are free.
+// ports allocates addresses: at fixed offsets from the base, or on any free port.
 type ports struct {
 	base int
 	free []int // dealt in order if there is no base
@@ -53,8 +52,8 @@ func newPorts(c Config) (*ports, error) {
 	return &ports{free: free}, err
 }
 
-// take returns the address at the offset from the base, or the next free one.
-func (p *ports) take(offset int) string {
+// allocate returns the address at the offset from the base, or the next free one.
+func (p *ports) allocate(offset int) string {
 	port := p.base + offset
 	if p.base == 0 {
 		port, p.free = p.free[0], p.free[1:]
@@ -69,7 +68,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	}
 	made := plan{dir: dir}
 
-	addrs := []string{p.take(110), p.take(111), p.take(112), p.take(113)}
+	addrs := []string{p.allocate(110), p.allocate(111), p.allocate(112), p.allocate(113)}
 	made.pd = made.node(c, "placement driver", "pd-1", "miruvor-pd", addrs,
 		"--name=pd-1",
 		"--data-dir="+filepath.Join(dir, "pd-1"),
@@ -81,7 +80,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	for n := 1; n <= c.Stores; n++ {
 		name := fmt.Sprintf("store-%d", n)
 		data, log := filepath.Join(dir, name), filepath.Join(raftLogs, name)
-		addrs := []string{p.take(200 + 10*n), p.take(201 + 10*n)}
+		addrs := []string{p.allocate(200 + 10*n), p.allocate(201 + 10*n)}
 		store := made.node(c, fmt.Sprintf("store %d", n), name, "miruvor-kvnode", addrs,
 			"--data-dir="+data, "--raft-log-dir="+log,
 			"--addr="+addrs[0], "--metrics-addr="+addrs[1],
@@ -91,7 +90,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 		made.stores = append(made.stores, store)
 	}
 
-	addrs = []string{p.take(0), p.take(1), p.take(2), p.take(3)}
+	addrs = []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)}
 	made.router = made.node(c, "router", "router", "miruvor-router", addrs,
 		"--addr="+addrs[0], "--redis-addr="+addrs[1], "--redis-allow-flush", "--http-addr="+addrs[2],
 		"--metrics-addr="+addrs[3], "--pd="+made.pd.addr)
@@ -115,9 +114,8 @@ func (p plan) node(c Config, name, file, binary string, addrs []string, args ...
 	}
 }
 
-// share is how many cores each process uses at once, so that all of them together
-// use each core once: whoever wakes more threads than there are cores for pays for
-// it and gains nothing.
+// share divides the cores among the processes. More running threads than cores would only add
+// overhead.
 func share(cores, processes int) int { return (cores + processes - 1) / processes }
 
 // http is where the router serves HTTP.

@@ -171,7 +171,7 @@ func TestTheReadyFileHasTheAgreedForm(t *testing.T) {
 	}
 }
 
-func TestSweepRemovesOnlyWhatNobodyNames(t *testing.T) {
+func TestSweepRemovesOnlyOrphanedLogs(t *testing.T) {
 	memory, data := t.TempDir(), t.TempDir()
 	place := func(name, owner string) string {
 		dir := filepath.Join(memory, name)

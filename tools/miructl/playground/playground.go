@@ -23,8 +23,7 @@ type Playground struct {
 	stopLogs func()
 }
 
-// New checks all that can be checked and starts nothing. Close or Stop what it
-// returns.
+// New runs the preflight checks and starts nothing. Close or Stop the result.
 func New(c Config) (*Playground, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -66,11 +65,11 @@ func (p *Playground) prepare(dir string) error {
 	return p.plan.preflight()
 }
 
-// Run starts the cluster, brings it to life, and watches it until ctx ends,
-// which is no error. Call Stop afterwards in any case.
+// Run starts the cluster and watches it until ctx ends, which is not an error. Always call
+// Stop afterwards.
 func (p *Playground) Run(ctx context.Context) error {
 	begin := time.Now()
-	err := p.comeAlive(ctx)
+	err := p.startCluster(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil

@@ -11,19 +11,16 @@ import (
 	"github.com/miruvor/miruvor/internal/diskspace"
 )
 
-// The stores keep their Raft logs in memory that outlives a process, below
-// /dev/shm. A data directory names its place there, and the place names the
-// data directory, so that what belongs to a directory that is gone can be
-// swept away.
+// Raft logs live below /dev/shm, which outlives a process. The data directory and its log
+// directory refer to each other, so that orphaned logs can be removed.
 
 const (
 	placeFile = "raft-logs" // in the data directory: where the logs lie
 	ownerFile = "owner"     // beside the logs: whose they are
 )
 
-// raftLogs returns where the stores of a data directory keep their logs. It
-// chooses a place for a new one: in memory if there is room and no disk is asked
-// for, else beside the data, which is slower and as good for everything but speed.
+// raftLogs returns the log directory of a data directory. A new one is in memory, unless space
+// is short or disk logs are configured; then it is beside the data, which is only slower.
 func raftLogs(dir string, stores int, onDisk bool) (string, error) {
 	known, err := os.ReadFile(filepath.Join(dir, placeFile))
 	if err == nil {
@@ -39,7 +36,7 @@ func raftLogs(dir string, stores int, onDisk bool) (string, error) {
 		place = filepath.Join(dir, "raft-logs.d")
 	}
 	if err := os.MkdirAll(place, 0o700); err != nil {
-		return "", fmt.Errorf("make a place for the Raft logs: %w", err)
+		return "", fmt.Errorf("create the Raft log directory: %w", err)
 	}
 	if err := os.WriteFile(filepath.Join(place, ownerFile), []byte(dir+"\n"), 0o600); err != nil {
 		return "", err

@@ -10,18 +10,17 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// Together the three stages end within 5 s: the router first, so that no
-// request is under way when the stores write down where they stand, and the
-// placement driver last, so that nobody misses it.
+// The three stages take at most 5 s together. The router stops first, so that no request is in
+// flight while the stores persist their state. The placement driver stops last, because the
+// others use it.
 const (
 	routerGrace = 1200 * time.Millisecond
 	storeGrace  = 2200 * time.Millisecond
 	pdGrace     = 1200 * time.Millisecond
 )
 
-// Stop ends all processes, in order, children and those that a person started
-// again. When ctx ends the rest is killed at once. It is safe to call after
-// any outcome of Run.
+// Stop ends all processes in order, including those restarted by hand. When ctx ends it kills
+// the rest. It is safe to call after any outcome of Run.
 func (p *Playground) Stop(ctx context.Context) {
 	p.say("\nStopping.")
 	killed := p.end(ctx, routerGrace, p.plan.router)

@@ -7,9 +7,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// watch says when a process died, how to start it again, and when somebody
-// did. It never starts one itself: to see the cluster live without it is what
-// a playground is for.
+// watch reports exits and restarts, and prints the restart command. It restarts nothing, so
+// that the user can observe the degraded cluster.
 func (p *Playground) watch(ctx context.Context) {
 	look := time.NewTicker(250 * time.Millisecond)
 	defer look.Stop()
@@ -26,8 +25,7 @@ func (p *Playground) watch(ctx context.Context) {
 	}
 }
 
-// observe compares what is known of a process with what is there. gone holds
-// the names of those that nobody has started again.
+// observe detects the exit or restart of a process. gone names the processes that are down.
 func (p *Playground) observe(n node, gone map[string]bool) {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()

@@ -16,17 +16,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// steerStores are the verbs that change a store.
-func steerStores(e *env) []*cobra.Command {
+// storeAdminCommands are the verbs that change a store.
+func storeAdminCommands(e *env) []*cobra.Command {
 	drain := &cobra.Command{Use: "drain ID", Short: "Move everything off a store, so that it can be switched off"}
-	undrain := &cobra.Command{Use: "undrain ID", Short: "Call a drain off"}
-	remove := &cobra.Command{Use: "remove ID", Short: "Let go of a store for good: an empty one, or one that will not come back"}
+	undrain := &cobra.Command{Use: "undrain ID", Short: "Cancel a drain"}
+	remove := &cobra.Command{Use: "remove ID", Short: "Permanently remove an empty or lost store"}
 	label := &cobra.Command{
-		Use: "label ID NAME=VALUE...", Short: "Say where a store stands; NAME= takes a label away",
+		Use: "label ID NAME=VALUE...", Short: "Set the labels of a store; NAME= removes a label",
 		Args: cobra.MinimumNArgs(2),
 	}
 	weight := &cobra.Command{
-		Use: "weight ID WEIGHT", Short: "Say how much a store shall carry beside others: 1 is usual, 0 takes nothing",
+		Use: "weight ID WEIGHT", Short: "Set the relative weight of a store: 1 is the default, 0 excludes the store",
 		Args: cobra.ExactArgs(2),
 	}
 	for c, action := range map[*cobra.Command]pdpb.StoreAction{
@@ -38,9 +38,9 @@ func steerStores(e *env) []*cobra.Command {
 			c.Args = cobra.ExactArgs(1)
 		}
 		var dry, yes bool
-		c.Flags().BoolVar(&dry, "dry-run", false, "only say what would follow")
+		c.Flags().BoolVar(&dry, "dry-run", false, "only show the effect")
 		if c == remove {
-			c.Flags().BoolVar(&yes, "yes", false, "do not ask: the store's id never comes back")
+			c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation; the store's id can never be reused")
 		}
 		c.RunE = func(cmd *cobra.Command, args []string) error {
 			req, err := steerRequest(action, args)
@@ -99,7 +99,7 @@ func idOf(text, what string) (uint64, error) {
 	return id, nil
 }
 
-// confirm has a person type what is about to happen.
+// confirm asks the user to confirm an irreversible action.
 func confirm(cmd *cobra.Command, words string) error {
 	return confirmRisk(cmd, "This cannot be undone.", words)
 }
@@ -109,7 +109,7 @@ func confirmRisk(cmd *cobra.Command, consequence, words string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %q to go on: ", consequence, words)
 	typed, err := readLine(cmd.InOrStdin())
 	if err != nil || typed != words {
-		return misuse{fmt.Errorf("not confirmed, nothing was done; scripts say --yes")}
+		return misuse{fmt.Errorf("not confirmed, nothing was done; use --yes in scripts")}
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func readLine(in io.Reader) (string, error) {
 	return strings.TrimSpace(string(line)), nil
 }
 
-// statementView is what the placement driver says of what it was asked.
+// statementView is the placement driver's reply to a change.
 type statementView struct {
 	DryRun    bool     `json:"dry_run,omitempty"`
 	Statement []string `json:"statement"`
@@ -152,7 +152,7 @@ func (e *env) showStatement(cmd *cobra.Command, lines ...string) error {
 
 func getStore(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "get ID", Short: "Show one store, and what it has", Args: cobra.ExactArgs(1),
+		Use: "get ID", Short: "Show one store and its replicas", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := storeID(args[0])
 			if err != nil {

@@ -10,17 +10,17 @@ import (
 // first second on.
 const paceBurst = 64 << 10
 
-// pace bounds bytes per second.
-type pace struct{ limit *rate.Limiter } // nil: no bound
+// rateLimiter bounds bytes per second.
+type rateLimiter struct{ limit *rate.Limiter } // nil: no bound
 
-func newPace(bytesPerSecond uint64) *pace {
+func newRateLimiter(bytesPerSecond uint64) *rateLimiter {
 	if bytesPerSecond == 0 {
-		return &pace{}
+		return &rateLimiter{}
 	}
-	return &pace{rate.NewLimiter(rate.Limit(bytesPerSecond), paceBurst)}
+	return &rateLimiter{rate.NewLimiter(rate.Limit(bytesPerSecond), paceBurst)}
 }
 
-func (p *pace) wait(ctx context.Context, n int64) error {
+func (p *rateLimiter) wait(ctx context.Context, n int64) error {
 	for ; p.limit != nil && n > 0; n -= paceBurst {
 		if err := p.limit.WaitN(ctx, int(min(n, paceBurst))); err != nil {
 			return err

@@ -15,16 +15,16 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// steerShards are the verbs that change who replicates or leads a shard.
-func steerShards(e *env) []*cobra.Command {
+// shardAdminCommands are the verbs that change who replicates or leads a shard.
+func shardAdminCommands(e *env) []*cobra.Command {
 	move := changeShard(e, pdpb.ShardAction_SHARD_ACTION_MOVE,
-		"move ID --from STORE [--to STORE]", "Move a replica from one store to another, the best one if none is named")
+		"move ID --from STORE [--to STORE]", "Move a replica to another store")
 	transfer := changeShard(e, pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
-		"transfer-leader ID [--to STORE]", "Have another store lead a shard, the best one if none is named")
+		"transfer-leader ID [--to STORE]", "Transfer the leadership of a shard")
 	add := changeShard(e, pdpb.ShardAction_SHARD_ACTION_ADD_REPLICA,
 		"add-replica ID [--to STORE]", "Add a voter to a shard")
 	remove := changeShard(e, pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA,
-		"remove-replica ID --from STORE", "Take a voter out of a shard")
+		"remove-replica ID --from STORE", "Remove a voter from a shard")
 	return []*cobra.Command{move, transfer, add, remove, rebalance(e)}
 }
 
@@ -39,7 +39,7 @@ func changeShard(e *env, action pdpb.ShardAction, use, short string) *cobra.Comm
 				return err
 			}
 			if needsFrom && req.From == 0 {
-				return misuse{fmt.Errorf("name the store that gives its replica up, with --from")}
+				return misuse{fmt.Errorf("name the source store with --from")}
 			}
 			var view operatorView
 			err = e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -59,12 +59,12 @@ func changeShard(e *env, action pdpb.ShardAction, use, short string) *cobra.Comm
 	}
 	f := c.Flags()
 	f.BoolVar(&req.DryRun, "dry-run", false, "only show the steps")
-	f.BoolVar(&wait, "wait", false, "wait until it is done, and show how far it is")
+	f.BoolVar(&wait, "wait", false, "wait for completion and show progress")
 	if needsFrom {
-		f.Uint64Var(&req.From, "from", 0, "the store that gives its replica up")
+		f.Uint64Var(&req.From, "from", 0, "source store")
 	}
 	if action != pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA {
-		f.Uint64Var(&req.To, "to", 0, "the store that takes over (default the best one)")
+		f.Uint64Var(&req.To, "to", 0, "target store (default chosen by the placement driver)")
 	}
 	return c
 }
@@ -75,10 +75,10 @@ var balancers = []string{"balance", "leaders"}
 func rebalance(e *env) *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
-		Use: "rebalance", Short: "Even out what stores carry and lead; --dry-run shows the plan and the outcome",
-		Long: `The schedulers balance and leaders do this all the time, unasked. Rebalance shows
-what is left to do, resumes the two if they are paused, and waits until they are
-done. With --dry-run it only shows the plan and the balance before and after.`,
+		Use: "rebalance", Short: "Balance replicas and leaders across stores",
+		Long: `The schedulers "balance" and "leaders" run continuously. Rebalance shows their
+remaining work, resumes them if they are paused, and waits until they finish.
+With --dry-run it only shows the plan and the balance before and after.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -110,7 +110,7 @@ done. With --dry-run it only shows the plan and the balance before and after.`,
 // pollInterval is how often a waiting command looks.
 const pollInterval = 500 * time.Millisecond
 
-// poll looks until look says that it has seen enough.
+// poll calls look until it reports completion.
 func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Client) (enough bool, err error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -131,8 +131,8 @@ func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Clie
 	}
 }
 
-// awaitOperator shows how far a change of a shard is until it has ended. Another
-// placement driver that leads meanwhile goes on with it, under another number.
+// awaitOperator shows the progress of a shard's change until it ends. A new leader of the
+// placement drivers continues the change under another number.
 func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	var shown string
 	say := func(now string) {
@@ -159,17 +159,17 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 			return true, ended(cmd, answer.History[i])
 		}
 		if slices.ContainsFunc(answer.Wishes, func(w *pdpb.Wish) bool { return w.Shard == begun.Shard }) {
-			say(fmt.Sprintf("shard %d waits to be taken up; miructl scheduler why shard %d says for what", begun.Shard, begun.Shard))
+			say(fmt.Sprintf("shard %d is waiting to be scheduled; miructl scheduler why shard %d shows the reason", begun.Shard, begun.Shard))
 			return false, nil
 		}
-		return true, fmt.Errorf("operator %d is not known any more: another placement driver leads, miructl shard get %d shows whether it was done", begun.Number, begun.Shard)
+		return true, fmt.Errorf("operation %d is not known any more: another placement driver leads, miructl shard get %d shows whether it was done", begun.Number, begun.Shard)
 	})
 }
 
-// ended tells how an operator has ended.
+// ended reports the outcome of an operation.
 func ended(cmd *cobra.Command, op *pdpb.Operator) error {
 	if op.Outcome != "done" {
-		return fmt.Errorf("operator %d: %s", op.Number, op.Outcome)
+		return fmt.Errorf("operation %d: %s", op.Number, op.Outcome)
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), "done")
 	return nil
@@ -195,15 +195,15 @@ func (e *env) awaitBalance(cmd *cobra.Command) error {
 		if err != nil {
 			return false, e.explain(err)
 		}
-		if why := keepsFromBalance(schedulers); why != "" && len(plan.Moves) > 0 {
-			return false, negative{fmt.Errorf("nothing more is evened out: %s", why)}
+		if why := balanceBlocker(schedulers); why != "" && len(plan.Moves) > 0 {
+			return false, negative{fmt.Errorf("balancing has stopped: %s", why)}
 		}
 		return left == 0, nil
 	})
 }
 
-// keepsFromBalance says why balancing will not get on; "" if it will.
-func keepsFromBalance(all *pdpb.ListSchedulersResponse) string {
+// balanceBlocker returns why balancing cannot proceed, or "".
+func balanceBlocker(all *pdpb.ListSchedulersResponse) string {
 	for _, s := range all.Schedulers {
 		if s.Paused && slices.Contains(balancers, s.Name) {
 			return fmt.Sprintf("the scheduler %s was paused (miructl scheduler resume %s)", s.Name, s.Name)

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// comeAlive starts everything, waits until every shard has a leader, writes
-// the first keys, and tells the world by the ready file.
-func (p *Playground) comeAlive(ctx context.Context) error {
+// startCluster starts all processes, waits until every shard has a leader, and writes the
+// sample keys and the ready file.
+func (p *Playground) startCluster(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.config.StartTimeout)
 	defer cancel()
 	pd, err := pdclient.Open([]string{p.plan.pd.addr}, pdclient.Options{})
@@ -50,9 +50,8 @@ func (p *Playground) comeAlive(ctx context.Context) error {
 	return p.publish()
 }
 
-// startAll starts every process. They find each other by themselves; only a
-// new store waits for the one before it, so that the ids that the placement
-// driver gives them are the numbers they have here.
+// startAll starts every process. A new store waits for the previous one to register, so that
+// store n gets the ID n.
 func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	if err := p.start(p.plan.pd); err != nil {
 		return err
@@ -73,14 +72,13 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	return p.start(p.plan.router)
 }
 
-// await looks every 50 ms whether something holds. A child that dies meanwhile
-// ends the wait: at this point something is wrong with it, not with the
-// weather.
+// await polls a condition every 50 ms. It fails if a child exits, which is never a transient
+// problem during startup.
 func (p *Playground) await(ctx context.Context, holds func() (ok bool, progress string)) error {
 	look := time.NewTicker(50 * time.Millisecond)
 	defer look.Stop()
 	for {
-		if err := p.casualty(); err != nil {
+		if err := p.exitError(); err != nil {
 			return err
 		}
 		ok, progress := holds()
@@ -121,8 +119,8 @@ func (p *Playground) tooLate(ctx context.Context, progress string) error {
 	return fmt.Errorf("not ready after %v: %s. The logs in %s say more", p.config.StartTimeout, progress, p.plan.logDir())
 }
 
-// casualty describes a child that ended.
-func (p *Playground) casualty() error {
+// exitError describes a child that ended.
+func (p *Playground) exitError() error {
 	for _, n := range p.plan.nodes() {
 		child, started := p.children[n.spec.Name]
 		if !started {
