@@ -14,7 +14,7 @@ LDFLAGS := -X github.com/miruvor/miruvor/internal/version.release=$(VERSION) \
 MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go))
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
-# Where the race detector looks: everything that runs goroutines.
+# Packages tested with the race detector: everything that runs goroutines.
 RACE := ./internal/... ./shard/... $(patsubst %,./%/...,$(wildcard kvnode router pd tools))
 
 # Linters and generators are built from their own modules into .cache.
@@ -34,7 +34,7 @@ UPGRADES ?= TwoReleases
 
 PKG      ?= ./...
 SEEDS    ?= 200
-# How long a planted bug may go unnoticed.
+# Seeds within which a planted bug must be found.
 MUTANT_SEEDS ?= 600
 # Inputs for each fuzz target. A duration works too, but then Go 1.26 sometimes
 # fails a target at its end: https://go.dev/issue/75804.
@@ -43,9 +43,9 @@ ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
 CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,door-,scan-skips,storage-
-# E2E_FULL=1 loads all words, E2E_ROUNDS=200 lets more than 10 things fail.
+# E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 30m
-# What `make bench` may take, and further flags of `miruload bench`.
+# The time limit of `make bench`, and further flags of `miruload bench`.
 BENCH_SECONDS ?= 900
 BENCH_FLAGS   ?=
 # Keys of `make bench-big` and `make bench-scan`.
@@ -80,7 +80,7 @@ build-nocgo: ## Check that all but the storage daemon builds without cgo.
 test: deps ## Run all tests of the module.
 	$(GOTEST) ./...
 
-race: deps ## Run the tests, but for the longest, under the race detector.
+race: deps ## Run all but the longest tests under the race detector.
 	$(GOTEST) -race -short $(RACE)
 
 lint: lint-go lint-proto lint-compat ## Check style, correctness, generated code and compatibility with the last release.
@@ -120,7 +120,7 @@ mutants: ## Prove the simulator: it must find every planted bug within MUTANT_SE
 chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cluster.
 	$(GO) run ./tools/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
 
-chaos: build ## Run a real cluster under ROUNDS (200) faults and judge what its clients saw.
+chaos: build ## Run a real cluster under ROUNDS (200) faults and check linearizability.
 	bin/miruchaos --rounds $(ROUNDS)
 
 power-cuts: build ## Cut the power of a real cluster STORAGE_ROUNDS (20) times under each setting; needs FUSE.
