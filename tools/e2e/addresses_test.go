@@ -55,7 +55,7 @@ func TestEndToEndAddressesThatCanNeverWorkAreUsageErrors(t *testing.T) {
 }
 
 func TestEndToEndDaemonsIgnoreProxyVariables(t *testing.T) {
-	c := found(t, 1, 1)
+	c := startCluster(t, 1, 1)
 	c.ctl("kv", "put", "k", "v")
 	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("the proxy was asked for %s", r.Host)
@@ -71,5 +71,5 @@ func TestEndToEndDaemonsIgnoreProxyVariables(t *testing.T) {
 		p.start()
 	}
 	c.awaitValue("k", "v")
-	c.settle()
+	c.awaitHealthy()
 }

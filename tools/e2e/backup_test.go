@@ -17,12 +17,11 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A backup is made while clients write, and restored into a cluster with another
-// number of shards, which then has every key that nobody wrote meanwhile, and of
-// the others something that was written to them by then.
+// A backup taken under load is restored into a cluster with another shard count. Unchanged
+// keys must match; the others must hold a value that was written to them.
 func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
-	from, to := found(t, 1, 4), found(t, 1, 7)
-	still := from.writeStill(3_000)
+	from, to := startCluster(t, 1, 4), startCluster(t, 1, 7)
+	still := from.writeStableKeys(3_000)
 	dir := filepath.Join(t.TempDir(), "b")
 
 	from.interruptedBackupLeavesNothing(dir)
@@ -39,16 +38,16 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	}
 	from.ctl("backup", "ls", dir, "--verify")
 
-	to.refuses(6, "is damaged", "backup", "restore", spoiled(t, dir))
-	if held := to.held(); len(held) > 0 {
+	to.refuses(6, "is damaged", "backup", "restore", corruptedCopy(t, dir))
+	if held := to.allRecords(); len(held) > 0 {
 		t.Fatalf("a damaged backup left %d keys", len(held))
 	}
 	to.ctl("backup", "restore", dir, "--dry-run")
-	if held := to.held(); len(held) > 0 {
+	if held := to.allRecords(); len(held) > 0 {
 		t.Fatalf("a dry run left %d keys", len(held))
 	}
 	to.ctl("backup", "restore", dir)
-	restored := to.held()
+	restored := to.allRecords()
 	if len(restored) != made.Keys {
 		t.Errorf("safety violation: %d keys of %d came back", len(restored), made.Keys)
 	}
@@ -70,8 +69,8 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	to.refuses(6, "nothing was written", "backup", "restore", dir, "--merge", "--existing", "fail")
 }
 
-// writeStill writes keys that nobody writes again; every tenth expires tomorrow.
-func (c *cluster) writeStill(n int) map[string]client.Record {
+// writeStableKeys writes keys that are never overwritten; every tenth expires tomorrow.
+func (c *cluster) writeStableKeys(n int) map[string]client.Record {
 	c.t.Helper()
 	kv := c.open()
 	defer kv.Close()
@@ -158,8 +157,8 @@ func (c *cluster) interruptedBackupLeavesNothing(dir string) {
 	}
 }
 
-// spoiled is a copy of a backup with one bit flipped in the middle of a file.
-func spoiled(t *testing.T, dir string) string {
+// corruptedCopy is a copy of a backup with one bit flipped in the middle of a file.
+func corruptedCopy(t *testing.T, dir string) string {
 	t.Helper()
 	bad := filepath.Join(t.TempDir(), "bad")
 	if err := os.CopyFS(bad, os.DirFS(dir)); err != nil {
@@ -177,7 +176,7 @@ func spoiled(t *testing.T, dir string) string {
 	return bad
 }
 
-// refuses runs a command line that must end with a code and a word about it.
+// refuses expects a command to fail with the given exit code and text.
 func (c *cluster) refuses(code int, word string, args ...string) {
 	c.t.Helper()
 	got := miructl(c.t, "", c.router.addr, args...)
@@ -186,8 +185,8 @@ func (c *cluster) refuses(code int, word string, args ...string) {
 	}
 }
 
-// held is every record of the cluster.
-func (c *cluster) held() map[string]client.Record {
+// allRecords returns all records of the cluster.
+func (c *cluster) allRecords() map[string]client.Record {
 	c.t.Helper()
 	kv := c.open()
 	defer kv.Close()

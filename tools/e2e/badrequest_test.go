@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// complaint is what a person must be told: the exit code, and words that name
-// the cause and the remedy.
-type complaint struct {
+// badRequest is a failing command with its exit code and the text that names cause and remedy.
+type badRequest struct {
 	name     string
 	args     []string
 	input    string
@@ -16,15 +15,14 @@ type complaint struct {
 	says     []string
 }
 
-// Requests that no cluster could fulfil are refused, with the limit or the way
-// out in the answer, and change nothing.
-func TestEndToEndBadRequestsAreRefusedInWords(t *testing.T) {
-	c := found(t, 3, 4)
+// Invalid requests change nothing, and the error names the limit or the remedy.
+func TestEndToEndBadRequestsAreExplained(t *testing.T) {
+	c := startCluster(t, 3, 4)
 	c.ctl("kv", "put", "kept", "as it is")
 	longKey := strings.Repeat("k", 5<<10)
-	nobody := "127.0.0.1:" + itoa(freePorts(t, 1)[0])
+	unusedAddr := "127.0.0.1:" + itoa(freePorts(t, 1)[0])
 
-	for _, bad := range []complaint{
+	for _, bad := range []badRequest{
 		{
 			name: "empty key", args: []string{"kv", "put", "", "v"}, code: 3,
 			says: []string{"refused", "the key is empty", "1 to 4096 bytes"},
@@ -78,12 +76,12 @@ func TestEndToEndBadRequestsAreRefusedInWords(t *testing.T) {
 			says: []string{"not written", `the key holds "as it is"`},
 		},
 		{
-			name: "nobody there", args: []string{"kv", "get", "kept"}, endpoint: nobody, code: 5,
-			says: []string{"cannot reach the cluster", nobody, "miructl playground", "--endpoints"},
+			name: "no server", args: []string{"kv", "get", "kept"}, endpoint: unusedAddr, code: 5,
+			says: []string{"cannot reach the cluster", unusedAddr, "miructl playground", "--endpoints"},
 		},
 		{
-			name: "nobody there, status", args: []string{"cluster", "status"}, endpoint: nobody, code: 5,
-			says: []string{"cannot reach the cluster", nobody, "miructl playground", "--endpoints"},
+			name: "no server, status", args: []string{"cluster", "status"}, endpoint: unusedAddr, code: 5,
+			says: []string{"cannot reach the cluster", unusedAddr, "miructl playground", "--endpoints"},
 		},
 		{name: "unknown command", args: []string{"kv", "fetch"}, code: 2, says: []string{"fetch"}},
 	} {
@@ -104,7 +102,7 @@ func TestEndToEndBadRequestsAreRefusedInWords(t *testing.T) {
 	}
 }
 
-func (c complaint) check(t *testing.T, got answer) {
+func (c badRequest) check(t *testing.T, got answer) {
 	t.Helper()
 	t.Logf("exit code %d: %.300s", got.code, strings.TrimSpace(got.err))
 	if got.code != c.code {

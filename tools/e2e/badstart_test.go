@@ -22,28 +22,28 @@ const startTimeout = 30 * time.Second
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// Daemons that cannot start say why and what to do, and end with exit code 1.
-// The cluster beside them does not notice.
-func TestEndToEndBadStartsAreRefusedInWords(t *testing.T) {
-	c := found(t, 3, 4)
+// A daemon that cannot start prints cause and remedy and exits with code 1. The running
+// cluster is not affected.
+func TestEndToEndFailedStartsAreExplained(t *testing.T) {
+	c := startCluster(t, 3, 4)
 	input := smallInput(t, 500)
 	c.beginLoad(input).wait()
 
 	t.Run("two nodes on one data directory", func(t *testing.T) {
-		second := c.another(t, c.stores[0].dataDir)
-		says(t, second.refuses(startTimeout), "in use", c.stores[0].dataDir, itoa(c.stores[0].child.Pid()), "stop it, or give this node a directory of its own")
+		second := c.anotherStore(t, c.stores[0].dataDir)
+		expectText(t, second.refuses(startTimeout), "in use", c.stores[0].dataDir, itoa(c.stores[0].child.Pid()), "stop it, or give this node a directory of its own")
 	})
 	t.Run("two placement drivers on one data directory", func(t *testing.T) {
-		says(t, c.anotherPD(t, c.pd.dataDir).refuses(startTimeout), c.pd.dataDir, "in use", "--data-dir")
+		expectText(t, c.anotherPD(t, c.pd.dataDir).refuses(startTimeout), c.pd.dataDir, "in use", "--data-dir")
 	})
 	t.Run("ports taken", func(t *testing.T) { c.portsTaken(t) })
 
-	c.settle()
+	c.awaitHealthy()
 	c.verify(input)
 }
 
-// another is one more store of the cluster.
-func (c *cluster) another(t *testing.T, dataDir string) *process {
+// anotherStore plans one more store.
+func (c *cluster) anotherStore(t *testing.T, dataDir string) *process {
 	t.Helper()
 	ports := freePorts(t, 2)
 	s := newStore(t, "another store", dataDir, tmpfsDir(t), c.pd.addr, "127.0.0.1:"+itoa(ports[0]), "127.0.0.1:"+itoa(ports[1]))
@@ -72,7 +72,7 @@ func (p *process) replaceFlag(flag, value string) {
 	}
 }
 
-func says(t *testing.T, said string, want ...string) {
+func expectText(t *testing.T, said string, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		if !strings.Contains(said, w) {
@@ -84,13 +84,13 @@ func says(t *testing.T, said string, want ...string) {
 func (c *cluster) portsTaken(t *testing.T) {
 	router := newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr, "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0")
 	holder := c.stores[0]
-	for _, p := range []*process{c.another(t, t.TempDir()), c.anotherPD(t, t.TempDir()), router} {
+	for _, p := range []*process{c.anotherStore(t, t.TempDir()), c.anotherPD(t, t.TempDir()), router} {
 		for flag, addr := range map[string]string{"--addr": holder.addr, "--metrics-addr": holder.metrics} {
 			before := p.spec.Args
 			p.spec.Args = append([]string(nil), before...)
 			p.replaceFlag(flag, addr)
 			said := p.refuses(startTimeout)
-			says(t, said, addr, "miruvor-kvnode", "pid "+itoa(holder.child.Pid()), flag)
+			expectText(t, said, addr, "miruvor-kvnode", "pid "+itoa(holder.child.Pid()), flag)
 			p.spec.Args = before
 		}
 	}
@@ -99,25 +99,24 @@ func (c *cluster) portsTaken(t *testing.T) {
 func (c *cluster) id() string {
 	c.t.Helper()
 	var s struct{ Cluster string }
-	if err := c.ask(&s, "cluster", "status"); err != nil {
+	if err := c.queryJSON(&s, "cluster", "status"); err != nil {
 		c.t.Fatal(err)
 	}
 	return s.Cluster
 }
 
-// A full disk stops a daemon with a word about the disk. What the cluster holds
-// is not touched.
+// A daemon stops with an error that names the full disk. The cluster's data is intact.
 func TestEndToEndAFullDiskIsNamed(t *testing.T) {
-	c := found(t, 1, 1)
-	for _, p := range []*process{c.another(t, smallDisk(t, 0)), c.anotherPD(t, smallDisk(t, 0))} {
-		says(t, p.refuses(startTimeout), "full", p.dataDir, "make room")
+	c := startCluster(t, 1, 1)
+	for _, p := range []*process{c.anotherStore(t, smallDisk(t, 0)), c.anotherPD(t, smallDisk(t, 0))} {
+		expectText(t, p.refuses(startTimeout), "full", p.dataDir, "make room")
 	}
 }
 
-// A disk that others have filled while a store was down keeps it down, in
-// words. With room it starts, and has all that it had.
+// A store refuses to start on a disk that filled up while it was down. With free space it
+// starts with all its data.
 func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
-	c := plan(t, 1, 1)
+	c := planCluster(t, 1, 1)
 	s, disk := c.stores[0], smallDisk(t, 256<<20)
 	s.replaceFlag("--data-dir", disk)
 	c.begin()
@@ -128,41 +127,40 @@ func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
 	if err := os.WriteFile(hog, make([]byte, 512<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("the disk is not full: %v", err)
 	}
-	says(t, s.refuses(startTimeout), "the disk is full", disk, "make room")
+	expectText(t, s.refuses(startTimeout), "the disk is full", disk, "make room")
 	if err := os.Remove(hog); err != nil {
 		t.Fatal(err)
 	}
 	s.start()
-	c.settle()
+	c.awaitHealthy()
 	if got := c.ctl("kv", "get", "k"); got != "v\n" {
 		t.Errorf("the key holds %q", got)
 	}
 }
 
-// The place of a Raft log that is too small, or that another store has, is
-// named with the flag that chooses another.
-func TestEndToEndABadPlaceForTheRaftLogIsNamed(t *testing.T) {
-	c := found(t, 1, 1)
-	s := c.another(t, t.TempDir())
+// If the Raft log directory is too small or in use, the error names the flag to change.
+func TestEndToEndABadRaftLogDirectoryIsReported(t *testing.T) {
+	c := startCluster(t, 1, 1)
+	s := c.anotherStore(t, t.TempDir())
 	s.replaceFlag("--raft-log-dir", c.stores[0].logDir)
-	says(t, s.refuses(startTimeout), "in use", c.stores[0].logDir, "--raft-log-dir")
+	expectText(t, s.refuses(startTimeout), "in use", c.stores[0].logDir, "--raft-log-dir")
 	s.replaceFlag("--raft-log-dir", smallDisk(t, 16<<20))
-	says(t, s.refuses(startTimeout), "too small for the raft log", "tmpfs", "--raft-log-dir")
+	expectText(t, s.refuses(startTimeout), "too small for the raft log", "tmpfs", "--raft-log-dir")
 }
 
-// A log that is to outlive a loss of power is refused a place in memory. Without
-// the flag that names it the store goes on, with its log beside its data.
-func TestEndToEndALogOnADiskIsRefusedAPlaceInMemory(t *testing.T) {
-	c := plan(t, 1, 1)
+// With raft.log=disk a tmpfs is refused. Without the flag, the store keeps its log beside its
+// data.
+func TestEndToEndADiskLogRefusesTmpfs(t *testing.T) {
+	c := planCluster(t, 1, 1)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	s := c.stores[0]
 	c.pd.start()
-	says(t, s.refuses(startTimeout), "raft.log=disk", s.logDir, "the tmpfs at /dev/shm", "--raft-log-dir")
+	expectText(t, s.refuses(startTimeout), "raft.log=disk", s.logDir, "the tmpfs at /dev/shm", "--raft-log-dir")
 
 	s.logBesideData()
 	s.start()
 	c.router.start()
-	c.settle()
+	c.awaitHealthy()
 }
 
 // smallDisk mounts a tmpfs and fills all of it but some bytes.
@@ -186,7 +184,7 @@ func smallDisk(t *testing.T, free int) string {
 // Without a placement driver a new store and a router wait and say so. When
 // one appears they go on by themselves.
 func TestEndToEndWithoutAPlacementDriverDaemonsWaitAndSaySo(t *testing.T) {
-	c := plan(t, 1, 1)
+	c := planCluster(t, 1, 1)
 	c.stores[0].start()
 	c.router.start()
 	for p, want := range map[*process]string{c.stores[0]: "placement driver", c.router: "placement driver"} {
@@ -203,31 +201,30 @@ func TestEndToEndWithoutAPlacementDriverDaemonsWaitAndSaySo(t *testing.T) {
 			return nil
 		})
 	}
-	complaint{code: 5, says: []string{"placement driver"}}.check(t, miructl(t, "", c.router.addr, "cluster", "status"))
-	complaint{code: 5, says: []string{"placement driver"}}.check(t, miructl(t, "", c.router.addr, "kv", "put", "k", "v"))
+	badRequest{code: 5, says: []string{"placement driver"}}.check(t, miructl(t, "", c.router.addr, "cluster", "status"))
+	badRequest{code: 5, says: []string{"placement driver"}}.check(t, miructl(t, "", c.router.addr, "kv", "put", "k", "v"))
 	c.pd.start()
-	c.settle()
+	c.awaitHealthy()
 	c.ctl("kv", "put", "k", "v")
 }
 
-// What a newer version wrote is refused by name and left as it is.
+// Data of a newer format is left untouched, and the error names the format.
 func TestEndToEndANewerFormatIsRefusedByName(t *testing.T) {
-	c := found(t, 1, 2)
+	c := startCluster(t, 1, 2)
 	c.ctl("kv", "put", "k", "v")
 	s := c.stores[0]
 
 	s.kill()
 	restore := newerLog(t, s.logDir)
-	says(t, s.refuses(startTimeout), "newer version", s.logDir, "format 99", "format 1")
+	expectText(t, s.refuses(startTimeout), "newer version", s.logDir, "format 99", "format 1")
 	restore()
 	s.start()
-	c.settle()
+	c.awaitHealthy()
 	if got := c.ctl("kv", "get", "k"); got != "v\n" {
 		t.Errorf("the key holds %q", got)
 	}
 
-	// A placement driver goes on, for another one may be of that version. It
-	// does not lead.
+	// The placement driver keeps running, because a peer may be newer. It does not lead.
 	c.setFormat("99")
 	c.pd.kill()
 	c.pd.start()
@@ -238,12 +235,11 @@ func TestEndToEndANewerFormatIsRefusedByName(t *testing.T) {
 		}
 		return err
 	})
-	c.ctl("kv", "put", "k", "w") // what it leads is not on the way of writes
+	c.ctl("kv", "put", "k", "w") // writes do not need a placement driver
 }
 
-// newerLog gives the files of a Raft log a later format, as a later version
-// would write it: magic, format and checksum keep their places. The function
-// that it returns takes that back.
+// newerLog raises the format number in the files of a Raft log, keeping the header layout. The
+// returned function undoes that.
 func newerLog(t *testing.T, dir string) (restore func()) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*"))

@@ -9,14 +9,13 @@ import (
 	"time"
 )
 
-// A store with 64 shards loses its log, and misses a load. What it has applied
-// is on its disk, and what it lacks is in the logs of the others: nobody sends
-// it a whole state, and what crosses the wire is about what it missed.
-func TestEndToEndALostLogCostsNoMoreThanWhatWasMissed(t *testing.T) {
-	c := found(t, 3, 64)
+// A store with 64 shards loses its log and misses a load. It must catch up from its peers'
+// logs, without snapshots, and receive about as many bytes as it missed.
+func TestEndToEndALostLogCatchesUpWithoutSnapshots(t *testing.T) {
+	c := startCluster(t, 3, 64)
 	before, missed := smallInput(t, 20_000), smallInput(t, 4_000)
 	c.beginLoad(before).wait()
-	c.caughtUp()
+	c.awaitCaughtUp()
 
 	s := c.stores[1]
 	names := c.peersOf(2)
@@ -27,9 +26,9 @@ func TestEndToEndALostLogCostsNoMoreThanWhatWasMissed(t *testing.T) {
 	c.beginLoad(missed).wait()
 	s.start()
 	began := time.Now()
-	eventually(t, time.Minute, "store 2 to be a member under new names", func() error { return c.renamed(2, names) })
-	c.settle()
-	c.caughtUp()
+	eventually(t, time.Minute, "store 2  to rejoin with new replica IDs", func() error { return c.hasNewReplicaIDs(2, names) })
+	c.awaitHealthy()
+	c.awaitCaughtUp()
 	took := time.Since(began)
 
 	received := s.metric(t, "miruvor_transport_bytes_total", `direction="received"`)

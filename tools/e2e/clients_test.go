@@ -32,12 +32,12 @@ except u.HTTPError as e:
     print(e.code)
 `
 
-// What a person tries with curl does what it says, on real processes.
+// Typical curl commands work against real processes.
 func TestEndToEndCurl(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
-	c := found(t, 3, 8)
+	c := startCluster(t, 3, 8)
 	for _, step := range []struct {
 		path         string
 		args         []string
@@ -83,26 +83,25 @@ func TestEndToEndCurl(t *testing.T) {
 		t.Errorf("a value of 3 MiB: %s, %d bytes came back", code, len(body))
 	}
 	t.Run("urllib", func(t *testing.T) {
-		if out := said(t, "", tool(t, "python3"), "-c", oversizedPut, "http://"+c.router.http+"/v1/kv/large"); out != "413\n" {
+		if out := runTool(t, "", tool(t, "python3"), "-c", oversizedPut, "http://"+c.router.http+"/v1/kv/large"); out != "413\n" {
 			t.Error(out)
 		}
 	})
 	var known struct {
 		Routers []struct{ HTTP string }
 	}
-	if err := c.ask(&known, "cluster", "status"); err != nil || len(known.Routers) != 1 || known.Routers[0].HTTP != c.router.http {
+	if err := c.queryJSON(&known, "cluster", "status"); err != nil || len(known.Routers) != 1 || known.Routers[0].HTTP != c.router.http {
 		t.Errorf("cluster status names %v (%v), and HTTP is served at %s", known.Routers, err, c.router.http)
 	}
 }
 
-// grpcurl, which was never told of Miruvor, learns from the router what it
-// serves, and uses it.
+// grpcurl discovers the services by reflection and calls them.
 func TestEndToEndGrpcurl(t *testing.T) {
 	program := os.Getenv("GRPCURL")
 	if program == "" {
 		t.Skip("GRPCURL names no grpcurl: make e2e builds one")
 	}
-	c := found(t, 3, 8)
+	c := startCluster(t, 3, 8)
 	const kv = "miruvor.kv.v1.KV"
 	for _, step := range []struct {
 		request string // "": none

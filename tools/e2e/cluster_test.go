@@ -29,7 +29,7 @@ type cluster struct {
 	router *process
 }
 
-// process is a daemon that dies and is started again by the same command.
+// process is a daemon that can be restarted with the same command.
 type process struct {
 	t       *testing.T
 	spec    proc.Spec
@@ -37,7 +37,7 @@ type process struct {
 	redis   string // of the Redis protocol, for a router
 	metrics string
 	http    string      // of a router only
-	child   *proc.Child // the last life; nil before the first
+	child   *proc.Child // the latest run; nil before the first start
 
 	dataDir, logDir string // logDir of a store only: its Raft log
 }
@@ -53,10 +53,10 @@ func built(t *testing.T, name string) string {
 	return filepath.Join(dir, name)
 }
 
-// found starts a cluster and waits until nothing needs a person's attention.
-func found(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
+// startCluster starts a cluster and waits until it is healthy.
+func startCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
 	t.Helper()
-	c := plan(t, stores, shards, storeFlags...)
+	c := planCluster(t, stores, shards, storeFlags...)
 	c.begin()
 	return c
 }
@@ -67,15 +67,15 @@ func (c *cluster) begin() {
 	c.pd.start()
 	for i, s := range c.stores {
 		s.start()
-		// One after the other, so that a store's id is its place here.
+		// One at a time, so that store IDs follow the order of c.stores.
 		eventually(c.t, time.Minute, s.spec.Name+" to register", func() error { return c.registered(i + 1) })
 	}
 	c.router.start()
-	c.settle()
+	c.awaitHealthy()
 }
 
-// plan says what there will be and starts nothing.
-func plan(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
+// planCluster configures a cluster without starting it.
+func planCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
 	t.Helper()
 	dir, memory := t.TempDir(), tmpfsDir(t)
 	ports := freePorts(t, 4+2*stores+4)
@@ -104,8 +104,7 @@ func newStore(t *testing.T, name, dataDir, logDir, pd, addr, metrics string, fla
 	return s
 }
 
-// logBesideData leaves it to a store where its log lies, in a cluster that keeps
-// logs on disks.
+// logBesideData makes a store use the default log directory for raft.log=disk.
 func (p *process) logBesideData() {
 	p.t.Helper()
 	var fs unix.Statfs_t
@@ -146,11 +145,11 @@ func (c *cluster) all() []*process {
 	return append([]*process{c.pd, c.router}, c.stores...)
 }
 
-// start begins a life. It ends with the test at the latest.
+// start starts the process. It is killed when the test ends.
 func (p *process) start() {
 	p.t.Helper()
 	if p.child == nil {
-		p.t.Cleanup(p.bury)
+		p.t.Cleanup(p.cleanup)
 	}
 	child, err := proc.Start(p.spec)
 	if err != nil {
@@ -159,8 +158,8 @@ func (p *process) start() {
 	p.child = child
 }
 
-// bury ends the last life, and shows what it said if the test has failed.
-func (p *process) bury() {
+// cleanup kills the process and prints its log if the test failed.
+func (p *process) cleanup() {
 	if p.t.Failed() {
 		how, ended := p.child.Ended()
 		p.t.Logf("%s: ended %v %s; its last lines:\n%s", p.spec.Name, ended, how, proc.Tail(p.spec.Log, 12))
@@ -168,13 +167,13 @@ func (p *process) bury() {
 	p.kill()
 }
 
-// kill is kill -9. A process that has ended stays so.
+// kill sends SIGKILL unless the process has exited.
 func (p *process) kill() {
 	_ = p.child.Signal(syscall.SIGKILL)
 	<-p.child.Done()
 }
 
-// killAll kills processes as much at once as one sender can.
+// killAll kills processes as simultaneously as possible.
 func killAll(processes ...*process) {
 	for _, p := range processes {
 		_ = p.child.Signal(syscall.SIGKILL)
@@ -184,8 +183,7 @@ func killAll(processes ...*process) {
 	}
 }
 
-// stop asks the process to end, which takes it 5 s at most, and returns how it
-// ended.
+// stop stops the process gracefully within 5 s and returns its exit status.
 func (p *process) stop() string {
 	p.t.Helper()
 	begin := time.Now()
@@ -197,8 +195,7 @@ func (p *process) stop() string {
 	return how
 }
 
-// refuses starts a process that must end by itself with exit code 1, and
-// returns what it said in its last line.
+// refuses starts a process that must exit with code 1, and returns its last log line.
 func (p *process) refuses(within time.Duration) string {
 	p.t.Helper()
 	p.start()
@@ -215,7 +212,7 @@ func (p *process) refuses(within time.Duration) string {
 	return said
 }
 
-// eventually waits for a condition, which says itself what is missing.
+// eventually waits until holds returns nil.
 func eventually(t *testing.T, within time.Duration, what string, holds func() error) {
 	t.Helper()
 	err := errors.New("never looked")

@@ -139,7 +139,7 @@ func (c *cluster) placeLeaders(choose func(shard uint64, voters []uint64) uint64
 	placed, asked := map[uint64]bool{}, map[uint64]time.Time{}
 	eventually(c.t, 2*time.Minute, "leaders to move", func() (pending error) {
 		var list struct{ Shards []shard }
-		if err := c.ask(&list, "shard", "ls"); err != nil {
+		if err := c.queryJSON(&list, "shard", "ls"); err != nil {
 			return err
 		}
 		for _, s := range list.Shards {
@@ -155,7 +155,7 @@ func (c *cluster) placeLeaders(choose func(shard uint64, voters []uint64) uint64
 			// A transfer is refused while another operation runs on the shard.
 			if time.Since(asked[s.ID]) > time.Second {
 				asked[s.ID] = time.Now()
-				pending = errors.Join(pending, c.ask(new(any), "shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(target)))
+				pending = errors.Join(pending, c.queryJSON(new(any), "shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(target)))
 			}
 		}
 		return pending
@@ -172,8 +172,8 @@ func (s shard) runningVoters() (stores []uint64) {
 	return stores
 }
 
-// awaitReplicated waits until all processes are ready and all shards are fully
-// replicated. Unlike settle it accepts findings, such as a drained store.
+// awaitReplicated waits until all processes are ready and all shards are fully replicated.
+// Unlike awaitHealthy it accepts issues, such as a drained store.
 func (c *cluster) awaitReplicated() {
 	c.t.Helper()
 	eventually(c.t, 2*time.Minute, "all shards to be fully replicated", func() error {

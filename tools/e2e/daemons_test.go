@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// Each daemon shows how it is, and ends when asked: exit code 0 within 5 s, in
-// whatever order, under load, with its next life as good as the last.
-func TestEndToEndEachDaemonShowsHowItIsAndStopsWhenAsked(t *testing.T) {
-	c := found(t, 3, 16)
+// Each daemon serves its status pages, stops under load with exit code 0 within 5 s, and
+// restarts.
+func TestEndToEndDaemonsServeStatusAndStopGracefully(t *testing.T) {
+	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 	for _, p := range c.all() {
-		p.showsHowItIs()
+		p.checkStatusPages()
 	}
-	c.hasWhatIsWatched()
+	c.checkDocumentedMetrics()
 
 	for _, p := range c.all() {
 		load := c.beginLoad(input, "--inflight", "16")
@@ -30,10 +30,10 @@ func TestEndToEndEachDaemonShowsHowItIsAndStopsWhenAsked(t *testing.T) {
 		eventually(t, 30*time.Second, p.spec.Name+" to be ready", p.ready)
 		load.wait()
 	}
-	c.settle()
+	c.awaitHealthy()
 	c.verify(input)
 
-	// All of them together, as a machine that shuts down asks them.
+	// Stop all at once, as a machine shutdown does.
 	for _, p := range c.all() {
 		if how := p.stop(); how != "exit status 0" {
 			t.Errorf("%s ended with %s", p.spec.Name, how)
@@ -42,12 +42,12 @@ func TestEndToEndEachDaemonShowsHowItIsAndStopsWhenAsked(t *testing.T) {
 	for _, p := range c.all() {
 		p.start()
 	}
-	c.settle()
+	c.awaitHealthy()
 	c.verify(input)
 }
 
-// showsHowItIs reads each page of the metrics port.
-func (p *process) showsHowItIs() {
+// checkStatusPages reads each page of the metrics port.
+func (p *process) checkStatusPages() {
 	p.t.Helper()
 	for path, want := range map[string]string{
 		"/healthz":                       "ok",
@@ -64,8 +64,8 @@ func (p *process) showsHowItIs() {
 	}
 }
 
-// hasWhatIsWatched looks for the metrics that alerts and people are told of.
-func (c *cluster) hasWhatIsWatched() {
+// checkDocumentedMetrics looks for the metrics that alerts and docs name.
+func (c *cluster) checkDocumentedMetrics() {
 	c.t.Helper()
 	var all strings.Builder
 	for _, p := range c.all() {
@@ -89,7 +89,7 @@ func (c *cluster) hasWhatIsWatched() {
 }
 
 // Every binary says which release, commit and formats it is.
-func TestEndToEndEveryBinarySaysWhatItIs(t *testing.T) {
+func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
@@ -111,8 +111,7 @@ func TestEndToEndEveryBinarySaysWhatItIs(t *testing.T) {
 	}
 }
 
-// The goroutines of a store are as many with 16 shards as with 64, and as with
-// 256, which take longer to make.
+// A store has about as many goroutines with 16 shards as with 64 or 256.
 func TestEndToEndGoroutinesDoNotGrowWithShards(t *testing.T) {
 	few, shards := goroutinesOfAStore(t, 16), 64
 	if os.Getenv("E2E_FULL") != "" {
@@ -128,7 +127,7 @@ func TestEndToEndGoroutinesDoNotGrowWithShards(t *testing.T) {
 
 func goroutinesOfAStore(t *testing.T, shards int) int {
 	t.Helper()
-	c := found(t, 3, shards, "--max-replicas=300")
+	c := startCluster(t, 3, shards, "--max-replicas=300")
 	defer killAll(c.all()...)
 	kv := c.open()
 	defer kv.Close()

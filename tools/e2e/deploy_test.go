@@ -18,7 +18,7 @@ var (
 	flagName = regexp.MustCompile(`--([a-z-]+)`)
 )
 
-// What is deployed names only flags that the binaries know.
+// The deployment files use only flags that exist.
 func TestEndToEndDeployedFlagsExist(t *testing.T) {
 	known := map[string]string{}
 	for _, part := range []string{"pd", "kvnode", "router"} {
@@ -63,8 +63,7 @@ func deployed(t *testing.T, file string) string {
 	return string(text)
 }
 
-// systemd itself finds nothing wrong with the units, in a root of their own
-// that has what they name.
+// systemd verifies the units in a temporary root that has the files they name.
 func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
@@ -81,9 +80,9 @@ func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 			t.Errorf("systemd gives %s up after a few starts that fail", unit)
 		}
 		names = append(names, filepath.Base(unit))
-		place(t, unit, filepath.Join(root, "etc/systemd/system", filepath.Base(unit)), 0o600)
+		copyInto(t, unit, filepath.Join(root, "etc/systemd/system", filepath.Base(unit)), 0o600)
 		binary := strings.TrimSuffix(filepath.Base(unit), ".service")
-		place(t, built(t, binary), filepath.Join(root, "usr/local/bin", binary), 0o700)
+		copyInto(t, built(t, binary), filepath.Join(root, "usr/local/bin", binary), 0o700)
 	}
 	for _, target := range []string{"network-online", "multi-user", "sysinit", "basic", "shutdown"} {
 		stub := filepath.Join(root, "etc/systemd/system", target+".target")
@@ -109,8 +108,8 @@ func TestEndToEndComposeAcceptsTheFile(t *testing.T) {
 	}
 }
 
-// place copies a file into a root.
-func place(t *testing.T, from, to string, mode os.FileMode) {
+// copyInto copies a file into a root.
+func copyInto(t *testing.T, from, to string, mode os.FileMode) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(to), 0o750); err != nil {
 		t.Fatal(err)

@@ -1,21 +1,20 @@
-// Package e2e proves the built binaries: it founds clusters of real processes
-// on this machine, uses them as a person would, through miructl and the Go
-// client, and kills, starves and misleads them meanwhile.
+// Package e2e tests the built binaries. It starts clusters of real processes on this
+// machine, uses them through miructl and client libraries, and injects faults.
 //
-//	cluster   the processes of one test: their commands, deaths and returns
-//	person    what miructl answers, and what it says
-//	records   real input: Debian's largest word list, and long keys
-//	line      a way to a process that breaks all the time
-//	history   what callers saw, judged by porcupine
+// A new test is named TestEndToEnd... and usually begins with startCluster. Helpers:
 //
-// Everything here is a test. A test owns its processes, its directories and a
-// place for Raft logs on a tmpfs, and leaves none of them behind. The tests
-// need the binaries, in the directory that MIRUVOR_BIN names: make e2e.
+//	cluster_test.go  starting, stopping and killing processes
+//	miructl_test.go  running miructl and parsing its output
+//	records_test.go  input: Debian's largest word list, and long keys
+//	proxy_test.go    a proxy that keeps breaking connections
 //
-//	GRPCURL=FILE    the grpcurl to drive; make e2e builds one
-//	E2E_FULL=1      load the whole word list instead of 20,000 records
-//	E2E_ROUNDS=200  rounds of the history under kill -9, instead of 3
+// Each test cleans up its own processes and directories. make e2e builds the binaries
+// and runs the tests, which read these variables:
 //
-// It speaks to the cluster over the same protocols as anybody else and imports
-// no service.
+//	MIRUVOR_BIN=DIR  the binaries; tests that need them skip without it
+//	GRPCURL=FILE     the grpcurl binary
+//	E2E_FULL=1       load the whole word list instead of 20,000 records
+//	E2E_SCENARIOS=1  also run the slow scenarios
+//
+// The tests talk to the cluster over its network protocols and import no service.
 package e2e

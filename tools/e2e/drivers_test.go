@@ -13,17 +13,14 @@ import (
 	"time"
 )
 
-// successionTakes is how long a cluster may be without a placement driver that
-// leads when the one that does is killed. If etcd's leader dies with it: 1 s for
-// its election, 3 s for the lease, 1 s that etcd adds to both; and as much again
-// for a machine that has other things to do.
-const successionTakes = 10 * time.Second
+// failoverTimeout bounds the election of a new placement driver. If etcd's leader dies too, it
+// takes 1 s for etcd's election, 3 s for the lease and 1 s that etcd adds. The sum is doubled
+// for busy machines.
+const failoverTimeout = 10 * time.Second
 
-// Each store, the router and miructl are told of one of three placement drivers.
-// Whichever it is, all of them are served. The one that leads is killed, again
-// and again: another leads within seconds, everybody finds it, and those who
-// write do not notice.
-func TestEndToEndAnyOfThreePlacementDriversWillDo(t *testing.T) {
+// Each store, the router and miructl know one of three placement drivers. The leader is killed
+// repeatedly. All must find the new one within seconds, and writes must not wait.
+func TestEndToEndPlacementDriversFailOver(t *testing.T) {
 	c, drivers := planDrivers(t)
 	for _, d := range drivers {
 		d.start()
@@ -33,10 +30,10 @@ func TestEndToEndAnyOfThreePlacementDriversWillDo(t *testing.T) {
 		eventually(t, time.Minute, s.spec.Name+" to register", func() error { return c.registered(i + 1) })
 	}
 	c.router.start()
-	c.settle()
+	c.awaitHealthy()
 	var longest []time.Duration // write of each round
 	for range 3 {
-		stop := c.writeOn()
+		stop := c.startWriters()
 		leads := leading(t, drivers, c.router.addr)
 		others := slices.DeleteFunc(slices.Clone(drivers), func(d *process) bool { return d == leads })
 		leads.kill()
@@ -49,7 +46,7 @@ func TestEndToEndAnyOfThreePlacementDriversWillDo(t *testing.T) {
 		}
 		took := time.Since(began)
 		t.Logf("%s was killed; another led %v later", leads.spec.Name, took.Round(10*time.Millisecond))
-		if took > successionTakes {
+		if took > failoverTimeout {
 			t.Errorf("it took %v until another led", took)
 		}
 		c.pd = others[0]
@@ -62,7 +59,7 @@ func TestEndToEndAnyOfThreePlacementDriversWillDo(t *testing.T) {
 			return err
 		})
 		leads.start()
-		c.settle()
+		c.awaitHealthy()
 		writes := stop()
 		t.Logf("%d writes meanwhile: p99 %v, longest %v", len(writes), quantile(writes, 0.99), quantile(writes, 1))
 		longest = append(longest, quantile(writes, 1))
@@ -77,7 +74,7 @@ func TestEndToEndAnyOfThreePlacementDriversWillDo(t *testing.T) {
 // ones of three placement drivers.
 func planDrivers(t *testing.T) (*cluster, []*process) {
 	t.Helper()
-	c := plan(t, 3, 8)
+	c := planCluster(t, 3, 8)
 	ports := freePorts(t, 12)
 	addr := func(driver, n int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[4*driver+n])) }
 	var members []string
@@ -92,20 +89,20 @@ func planDrivers(t *testing.T) (*cluster, []*process) {
 			"--name="+name, "--etcd-client-addr="+addr(i, 1), "--etcd-peer-addr="+addr(i, 2),
 			"--initial-cluster="+strings.Join(members, ","), "--shards=8")
 		drivers = append(drivers, d)
-		tellOf(c.stores[i], d)
+		useDriver(c.stores[i], d)
 	}
-	tellOf(c.router, drivers[0])
+	useDriver(c.router, drivers[0])
 	c.pd = drivers[0]
 	return c, drivers
 }
 
-// tellOf has a process know one placement driver.
-func tellOf(p, driver *process) {
+// useDriver configures a process with a single placement driver.
+func useDriver(p, driver *process) {
 	i := slices.IndexFunc(p.spec.Args, func(arg string) bool { return strings.HasPrefix(arg, "--pd=") })
 	p.spec.Args[i] = "--pd=" + driver.addr
 }
 
-// leading is the driver that leads, as any endpoint tells.
+// leading asks an endpoint for the leading driver.
 func leading(t *testing.T, drivers []*process, endpoint string) (found *process) {
 	t.Helper()
 	eventually(t, time.Minute, "a placement driver to lead", func() error {

@@ -14,21 +14,20 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// How much is counted, and on how many keys by how many callers at once.
+// The numbers of increments, counters and concurrent callers.
 const (
 	increments = 100_000
 	tallies    = 48
 	counting   = 192
 )
 
-// Increments in a session go through two routers, while leaders die and hand
-// over, both routers die in the middle of them, and the way to one of them
-// breaks all the time. No call fails, each is told a sum of its own, and in the
-// end every counter holds what was added, no more and no less.
+// Increments in a session go through two routers during leader crashes and transfers, router
+// crashes and broken connections. No call may fail, each must return a distinct sum, and every
+// counter must end at the exact total.
 func TestEndToEndIncrementsOfASessionCountOnce(t *testing.T) {
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	second := c.secondRouter()
-	line := frailLine(t, second.addr)
+	line := newFlakyProxy(t, second.addr)
 	kv, err := client.Open(t.Context(), c.router.addr+","+line.addr(), client.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
@@ -38,9 +37,9 @@ func TestEndToEndIncrementsOfASessionCountOnce(t *testing.T) {
 	begin := time.Now()
 	count := beginCount(kv, increments)
 	faults := []func() string{
-		c.killLeader, c.killRouter(c.router), c.handOver, c.killRouter(second),
-		c.killLeader, c.handOver, c.killRouter(second), c.killRouter(c.router),
-		c.killLeader, c.killRouter(c.router), c.handOver, c.killLeader,
+		c.killLeader, c.killRouter(c.router), c.transferLeaders, c.killRouter(second),
+		c.killLeader, c.transferLeaders, c.killRouter(second), c.killRouter(c.router),
+		c.killLeader, c.killRouter(c.router), c.transferLeaders, c.killLeader,
 	}
 	for i, fault := range faults {
 		due := int64(increments * (i + 1) / (len(faults) + 1))
@@ -53,13 +52,13 @@ func TestEndToEndIncrementsOfASessionCountOnce(t *testing.T) {
 	count.check(t, kv)
 }
 
-// count is increments under way.
+// count is a running load of increments.
 type count struct {
 	total, next, done atomic.Int64
 	calling           sync.WaitGroup
 
 	mu   sync.Mutex
-	sums [tallies][]int64 // that callers were told, by counter
+	sums [tallies][]int64 // returned to callers, by counter
 	errs []error
 }
 
@@ -107,7 +106,7 @@ func (n *count) await(t *testing.T, due int64) {
 
 func (n *count) ended() bool { return n.done.Load() == n.total.Load() }
 
-// check looks at what callers were told, and at what the counters hold.
+// check verifies the returned sums and the final counters.
 func (n *count) check(t *testing.T, kv *client.Client) {
 	if len(n.errs) > 0 {
 		t.Errorf("%d calls failed, the first with: %v", len(n.errs), n.errs[0])
@@ -157,7 +156,7 @@ func (c *cluster) killLeader() string {
 	p.kill()
 	eventually(c.t, 30*time.Second, "others to lead", func() error {
 		for _, s := range c.shardList() {
-			if s.LeaderStore == 0 || s.LeaderStore == victim.ID { // as it was told before its death
+			if s.LeaderStore == 0 || s.LeaderStore == victim.ID { // a report from before the crash
 				return fmt.Errorf("store %d leads shard %d", s.LeaderStore, s.ID)
 			}
 		}
@@ -167,7 +166,7 @@ func (c *cluster) killLeader() string {
 	return fmt.Sprintf("killed store %d, which led %d shards", victim.ID, victim.Leaders)
 }
 
-// killRouter kills a router with all that it has under way, and starts it again.
+// killRouter returns a fault that kills and restarts a router.
 func (c *cluster) killRouter(r *process) func() string {
 	return func() string {
 		r.kill()
@@ -177,11 +176,11 @@ func (c *cluster) killRouter(r *process) func() string {
 	}
 }
 
-// handOver has every shard's leader hand over to another store.
-func (c *cluster) handOver() string {
+// transferLeaders transfers the leadership of every shard.
+func (c *cluster) transferLeaders() string {
 	handed := 0
 	for _, s := range c.shardList() {
-		// One that is being moved already, or has nobody fit to lead it, is left alone.
+		// Skip shards that are being moved or have no transfer target.
 		if miructl(c.t, "", c.pd.addr, "shard", "transfer-leader", fmt.Sprint(s.ID)).code == 0 {
 			handed++
 		}

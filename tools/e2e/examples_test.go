@@ -52,7 +52,7 @@ func (e example) check(t *testing.T, output string) {
 
 // The commands run as printed, on an empty cluster. Only the address is replaced.
 func TestEndToEndProtocolExamples(t *testing.T) {
-	c := found(t, 3, 8)
+	c := startCluster(t, 3, 8)
 	t.Run("http.md", func(t *testing.T) {
 		tool(t, "curl")
 		all := examples(t, "http.md", "$ ")
@@ -60,7 +60,7 @@ func TestEndToEndProtocolExamples(t *testing.T) {
 		for _, e := range all {
 			script.WriteString(strings.ReplaceAll(e.command, "localhost:7402", c.router.http) + "printf '\\0'\n")
 		}
-		outputs := strings.Split(said(t, "", "sh", "-ec", script.String()), "\x00")
+		outputs := strings.Split(runTool(t, "", "sh", "-ec", script.String()), "\x00")
 		for i, e := range all {
 			e.check(t, outputs[i])
 		}
@@ -73,7 +73,7 @@ func TestEndToEndProtocolExamples(t *testing.T) {
 			session.command += command
 			session.output += strings.TrimSpace(e.output) + "\n"
 		}
-		output := said(t, session.command, tool(t, "redis-cli"), "--no-raw", "-p", port)
+		output := runTool(t, session.command, tool(t, "redis-cli"), "--no-raw", "-p", port)
 		elapsed := regexp.MustCompile(`(?m)^\([\d.]+s\)\n`) // printed after a slow reply
 		session.check(t, elapsed.ReplaceAllString(output, ""))
 	})

@@ -11,7 +11,7 @@ import (
 // The only placement driver starts with an empty directory. The cluster serves
 // throughout, and is whole again once the directory is restored.
 func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
-	c := found(t, 1, 2)
+	c := startCluster(t, 1, 2)
 	store, id := c.stores[0], c.id()
 	c.ctl("kv", "put", "before", "all")
 
@@ -29,7 +29,7 @@ func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
 
 	// The operator starts a new store anyway, at the address of the old one.
 	store.kill()
-	stranger := c.another(t, t.TempDir())
+	stranger := c.anotherStore(t, t.TempDir())
 	stranger.replaceFlag("--addr", store.addr)
 	stranger.start()
 	awaitHealthText(t, c.pd, "your keys are in the other cluster")
@@ -49,14 +49,14 @@ func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
 	moveDir(t, c.pd.dataDir, c.pd.dataDir+".empty")
 	moveDir(t, c.pd.dataDir+".lost", c.pd.dataDir)
 	c.pd.start()
-	c.settle()
+	c.awaitHealthy()
 	c.awaitValue("meanwhile", "too")
 }
 
 // The first address of --pd belongs to another cluster. A restarted store and a
 // new router go on to the second one.
 func TestEndToEndAForeignPlacementDriverIsSkippedAndNamed(t *testing.T) {
-	c := found(t, 1, 2)
+	c := startCluster(t, 1, 2)
 	c.ctl("kv", "put", "before", "all")
 	foreign := c.anotherPD(t, t.TempDir())
 	foreign.start()

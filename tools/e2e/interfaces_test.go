@@ -33,7 +33,7 @@ func TestListedInterfacesExist(t *testing.T) {
 	for _, binary := range []string{"miructl", "miruload", "miruchaos", "miruvor-pd", "miruvor-kvnode", "miruvor-router"} {
 		offered.addCommand(t, binary)
 	}
-	c := found(t, 3, 3, fewReplicas)
+	c := startCluster(t, 3, 3, fewReplicas)
 	c.ctl("kv", "put", "key", "value")
 	c.rotateLeaders(0) // some metrics appear with the first operation
 	c.rotateLeaders(1)
@@ -85,7 +85,7 @@ func (s interfaces) addCommand(t *testing.T, command string) {
 
 func (s interfaces) addSettings(c *cluster) {
 	var config struct{ Settings []struct{ Name string } }
-	if err := c.ask(&config, "config", "get"); err != nil {
+	if err := c.queryJSON(&config, "config", "get"); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, setting := range config.Settings {

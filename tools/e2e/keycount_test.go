@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Overwrites, the index of expiries and the shards' own records are no keys.
+// Overwrites, the expiry index and shard metadata do not count as keys.
 func TestEndToEndEveryViewCountsKeys(t *testing.T) {
 	const want = 3
-	c := found(t, 1, 2)
+	c := startCluster(t, 1, 2)
 	kv := c.open()
 	defer kv.Close()
 	for i := range 3 * want {
@@ -23,7 +23,7 @@ func TestEndToEndEveryViewCountsKeys(t *testing.T) {
 	store := c.stores[0]
 	counted := func() error {
 		var list struct{ Shards []struct{ Keys int } }
-		if err := c.ask(&list, "shard", "ls"); err != nil {
+		if err := c.queryJSON(&list, "shard", "ls"); err != nil {
 			return err
 		}
 		listed := 0

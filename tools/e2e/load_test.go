@@ -19,23 +19,21 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// mostStandstill is how long a load may stand still when a store dies: its
-// shards elect another leader.
-const mostStandstill = 2 * time.Second
+// maxStall is how long a load may stall while the shards of a dead store elect leaders.
+const maxStall = 2 * time.Second
 
-// Real input goes in through the router. While it does, the store that leads
-// most shards dies with kill -9, and the same command starts it again.
-func TestEndToEndALoadOfRealInputOutlivesTheStoreThatLeadsMost(t *testing.T) {
+// During a load of real input, the store with the most leaders is killed and restarted.
+func TestEndToEndALoadSurvivesALeaderCrash(t *testing.T) {
 	built(t, "miructl") // skips before the input is made
 	whole := os.Getenv("E2E_FULL") != ""
 	input := realInput(t, whole)
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	t.Logf("%d records, %d MiB", input.lines, input.bytes>>20)
 
 	begin := time.Now()
 	inflight := map[bool]string{true: "256", false: "32"}[whole]
-	if stood := leastOf(func() time.Duration { return c.loadThroughADeath(input, inflight) }, mostStandstill); stood > mostStandstill {
-		t.Errorf("it stood still for %v, more than %v", stood, mostStandstill)
+	if stalled := leastOf(func() time.Duration { return c.loadThroughCrash(input, inflight) }, maxStall); stalled > maxStall {
+		t.Errorf("the load stalled for %v, more than %v", stalled, maxStall)
 	}
 	c.verify(input)
 	c.scansLike(input)
@@ -47,12 +45,12 @@ func TestEndToEndALoadOfRealInputOutlivesTheStoreThatLeadsMost(t *testing.T) {
 	}
 }
 
-// loadThroughADeath loads the input while the store that leads most dies and comes
-// back. It returns for how long the load, or a shard of that store, stood still.
-func (c *cluster) loadThroughADeath(input records, inflight string) time.Duration {
+// loadThroughCrash loads the input while the store with the most leaders is killed and
+// restarted. It returns the longest stall of the load or of a shard of that store.
+func (c *cluster) loadThroughCrash(input records, inflight string) time.Duration {
 	c.t.Helper()
 	begin := time.Now()
-	c.ctl("kv", "put", "~first", "") // without any there is no figure of puts
+	c.ctl("kv", "put", "~first", "") // the metric appears with the first put
 	before, err := c.putsDone()
 	if err != nil {
 		c.t.Fatal(err)
@@ -60,21 +58,21 @@ func (c *cluster) loadThroughADeath(input records, inflight string) time.Duratio
 	load := c.beginLoad(input, "--inflight", inflight)
 	c.loaded(before + input.lines/4)
 	victim := c.leadsMost()
-	standstill, outage := c.meter(load), c.probe(victim.ID, load)
+	stall, outage := c.meter(load), c.probe(victim.ID, load)
 	p := c.stores[victim.ID-1]
 	p.kill()
 	c.t.Logf("killed store %d, which led %d of 16 shards", victim.ID, victim.Leaders)
 	c.loaded(before + input.lines/2)
 	p.start()
 	load.wait()
-	stood, missed := <-standstill, <-outage
-	c.t.Logf("loaded in %v; it stood still for %v at most, a shard of the dead store for %v", time.Since(begin).Round(time.Millisecond), stood, missed)
-	c.settle()
-	c.caughtUp()
-	return max(stood, missed)
+	stalled, missed := <-stall, <-outage
+	c.t.Logf("loaded in %v; the load stalled for %v at most, a shard of the dead store for %v", time.Since(begin).Round(time.Millisecond), stalled, missed)
+	c.awaitHealthy()
+	c.awaitCaughtUp()
+	return max(stalled, missed)
 }
 
-// loading is a miructl kv load that goes on.
+// loading is a running miructl kv load.
 type loading struct {
 	t    *testing.T
 	out  bytes.Buffer
@@ -101,7 +99,7 @@ func (c *cluster) beginLoad(input records, flags ...string) *loading {
 	return l
 }
 
-// wait waits for the end of the load, which must be a good one.
+// wait waits for the load, which must succeed.
 func (l *loading) wait() {
 	l.t.Helper()
 	if <-l.done; l.err != nil {
@@ -110,7 +108,7 @@ func (l *loading) wait() {
 	l.t.Logf("kv load says: %s", strings.TrimSpace(l.out.String()))
 }
 
-func (l *loading) goesOn() bool {
+func (l *loading) running() bool {
 	select {
 	case <-l.done:
 		return false
@@ -119,7 +117,7 @@ func (l *loading) goesOn() bool {
 	}
 }
 
-// putsDone is how many puts the router has answered well.
+// putsDone is the router's count of successful puts.
 func (c *cluster) putsDone() (int, error) {
 	const counter = `miruvor_router_requests_total{call="put",outcome="ok"} `
 	answer, err := get("http://" + c.router.metrics + "/metrics")
@@ -144,28 +142,27 @@ func (c *cluster) loaded(n int) {
 	})
 }
 
-// meter tells, when the load has ended, for how long it made no progress.
+// meter reports the load's longest stall when it ends.
 func (c *cluster) meter(load *loading) <-chan time.Duration {
 	longest := make(chan time.Duration, 1)
 	go func() {
-		var standstill time.Duration
+		var stall time.Duration
 		done, at := 0, time.Now()
-		for load.goesOn() {
+		for load.running() {
 			time.Sleep(10 * time.Millisecond)
 			now, err := c.putsDone()
 			if err == nil && now > done {
-				standstill = max(standstill, time.Since(at))
+				stall = max(stall, time.Since(at))
 				done, at = now, time.Now()
 			}
 		}
-		longest <- standstill.Round(time.Millisecond)
+		longest <- stall.Round(time.Millisecond)
 	}()
 	return longest
 }
 
-// probe increments one key of a shard that the store leads, over and over; the
-// meter counts puts. It tells, when the load has ended, the longest time from
-// the begin of a write to its success.
+// probe keeps incrementing a key that the store leads; increments stay out of the meter's
+// count of puts. When the load ends, it reports the longest time until a write succeeded.
 func (c *cluster) probe(store uint64, load *loading) <-chan time.Duration {
 	c.t.Helper()
 	key := c.keyLedBy(store)
@@ -174,7 +171,7 @@ func (c *cluster) probe(store uint64, load *loading) <-chan time.Duration {
 	go func() {
 		defer kv.Close()
 		var outage time.Duration
-		for begin := time.Now(); load.goesOn(); time.Sleep(2 * time.Millisecond) {
+		for begin := time.Now(); load.running(); time.Sleep(2 * time.Millisecond) {
 			if _, err := kv.Increment(context.Background(), []byte(key), 1); err != nil {
 				continue // unknown, most likely: what it did to the key does not matter here
 			}
@@ -221,8 +218,8 @@ func shardOf(t *testing.T, shards []shard, key string) shard {
 	return shard{}
 }
 
-// caughtUp waits until all replicas of each shard have applied the same.
-func (c *cluster) caughtUp() {
+// awaitCaughtUp waits until all replicas of each shard have applied the same.
+func (c *cluster) awaitCaughtUp() {
 	c.t.Helper()
 	var told string
 	since := time.Now()
@@ -239,15 +236,15 @@ func (c *cluster) caughtUp() {
 		if now.String() != told {
 			told, since = now.String(), time.Now()
 		}
-		if time.Since(since) < reportsTake {
+		if time.Since(since) < reportDelay {
 			return errors.New("a report may still be on its way that says otherwise")
 		}
 		return nil
 	})
 }
 
-// reportsTake is more than lies between two reports of a store.
-const reportsTake = 1500 * time.Millisecond
+// reportDelay exceeds the interval between a store's reports.
+const reportDelay = 1500 * time.Millisecond
 
 func (c *cluster) verify(input records) {
 	c.t.Helper()

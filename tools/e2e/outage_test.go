@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// All stores die at one moment, in the middle of a load, and every machine loses
-// its memory. No replica has a log any more, and none may go on under its name.
-// The cluster comes back by itself, in a new generation, with everything that
-// was acknowledged; the load goes on as if nothing had been.
-func TestEndToEndAllStoresLoseTheMemoryOfTheirMachinesAtOnce(t *testing.T) {
-	c := plan(t, 3, 8)
+// All stores crash during a load and lose their Raft logs. The shards must recover
+// automatically into a new generation, with all acknowledged writes, and the load must
+// complete.
+func TestEndToEndAllStoresLoseTheirLogsAtOnce(t *testing.T) {
+	c := planCluster(t, 3, 8)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--wal-sync=always")
 	c.begin()
 	input := smallInput(t, 3_000)
@@ -44,7 +43,7 @@ func TestEndToEndAllStoresLoseTheMemoryOfTheirMachinesAtOnce(t *testing.T) {
 		}
 		load.wait()
 		c.verify(input)
-		c.settle()
+		c.awaitHealthy()
 		t.Logf("round %d: whole again after %v", round+1, time.Since(began).Round(100*time.Millisecond))
 		for _, s := range c.shardList() {
 			if want := uint32(round + 2); s.Generation != want {
@@ -52,18 +51,18 @@ func TestEndToEndAllStoresLoseTheMemoryOfTheirMachinesAtOnce(t *testing.T) {
 			}
 		}
 	}
-	c.caughtUp()
+	c.awaitCaughtUp()
 }
 
-// All stores lose their memory, and one of them does not come back for long.
-// Shards that others led are formed without it. Of the rest it may have acknowledged more than the
-// others know: they stay down, and say why, until an operator accepts that.
+// All stores lose their logs and one stays down. Shards that others led recover without it.
+// For the rest it may have acknowledged more than the others have, so they stay down and
+// report why, until an operator accepts the loss.
 func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
-	c := plan(t, 3, 8)
+	c := planCluster(t, 3, 8)
 	c.begin()
 	input := smallInput(t, 1_000)
 	c.beginLoad(input).wait()
-	c.caughtUp() // so that the lost store had nothing of its own
+	c.awaitCaughtUp() // so that the lost store had nothing of its own
 
 	killAll(c.stores...)
 	for _, s := range c.stores {
@@ -105,7 +104,7 @@ func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
 	})
 	c.verify(input)
 
-	// What comes back late begins with what the others have.
+	// The returning store takes the state of the others.
 	c.stores[2].start()
 	eventually(t, time.Minute, "store 3 to be taken in", func() error {
 		s, err := c.status()

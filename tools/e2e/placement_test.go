@@ -16,11 +16,11 @@ const placedShards = 32
 // first one is drained at full replication and removed, a fifth joins, and one
 // dies for good and is rebuilt elsewhere.
 func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
-	c := found(t, 3, placedShards)
+	c := startCluster(t, 3, placedShards)
 	c.ctl("config", "set", "store.down-after", "8s")
 	quiet := c.writeFor(3 * time.Second)
 
-	stop := c.writeOn()
+	stop := c.startWriters()
 	began := time.Now()
 	c.join()
 	c.balanced(2*time.Minute, 1, 2, 3, 4)
@@ -29,7 +29,7 @@ func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
 	t.Logf("writes before: p99 %v; meanwhile: %d writes, p99 %v, longest %v",
 		quantile(quiet, 0.99), len(busy), quantile(busy, 0.99), quantile(busy, 1))
 
-	stop, began = c.writeOn(), time.Now()
+	stop, began = c.startWriters(), time.Now()
 	c.ctl("store", "drain", "1")
 	eventually(t, 2*time.Minute, "store 1 to be empty", func() error {
 		c.fullyReplicated()
@@ -65,14 +65,14 @@ func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
 // The placement driver dies in the middle of moves, again and again. The next
 // one finishes them or undoes them, and nothing is left behind.
 func TestEndToEndMovesOutliveThePlacementDriver(t *testing.T) {
-	c := found(t, 3, placedShards)
+	c := startCluster(t, 3, placedShards)
 	input := smallInput(t, 5_000)
 	load := c.beginLoad(input)
 	c.join()
 	for round := range 5 {
 		eventually(t, time.Minute, "something to be under way", func() error {
 			var ops struct{ Running []struct{ Number uint64 } }
-			if err := c.ask(&ops, "op", "ls"); err != nil {
+			if err := c.queryJSON(&ops, "op", "ls"); err != nil {
 				return err
 			}
 			if len(ops.Running) == 0 && !c.even(1, 2, 3, 4) {
@@ -112,7 +112,7 @@ func (c *cluster) join() {
 // writeFor writes for a while and returns how long each write took, sorted.
 func (c *cluster) writeFor(d time.Duration) []time.Duration {
 	c.t.Helper()
-	stop := c.writeOn()
+	stop := c.startWriters()
 	<-time.After(d)
 	return stop()
 }
@@ -146,9 +146,8 @@ func (c *cluster) even(ids ...uint64) bool {
 	return len(replicas) == len(ids) && slices.Max(replicas)-slices.Min(replicas) <= 1 && slices.Max(leaders)-slices.Min(leaders) <= 1
 }
 
-// fullyReplicated asserts that each shard has three voters at least, by the
-// configuration that its leader last told. A store may have told since that it
-// has left: then another has taken its place.
+// fullyReplicated asserts that each shard has at least three voters in its leader's last
+// report. A voter that has since reported its removal was replaced by another.
 func (c *cluster) fullyReplicated() {
 	c.t.Helper()
 	for _, s := range c.shardList() {
@@ -193,7 +192,7 @@ func (c *cluster) nothingLeftBehind() {
 				Replicas []replica
 			}
 		}
-		if err := c.ask(&list, "shard", "ls"); err != nil {
+		if err := c.queryJSON(&list, "shard", "ls"); err != nil {
 			return err
 		}
 		for _, s := range list.Shards {

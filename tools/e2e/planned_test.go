@@ -11,17 +11,16 @@ import (
 	"time"
 )
 
-// writersOfAStop is how many clients write while a store is stopped.
-const writersOfAStop = 8
+// backgroundWriters is how many clients write while a store is stopped.
+const backgroundWriters = 8
 
-// election is the least that a group without a leader takes to elect one.
+// election is the shortest time that an election takes.
 const election = 500 * time.Millisecond
 
-// Each store in turn is told to stop while clients write, its machine loses its
-// memory, as in a planned restart, and it comes back under its old names. No
-// client sees an error, and none waits for an election.
+// Each store in turn stops gracefully under load, loses its tmpfs as in a reboot, and returns
+// with the same replica IDs. No client sees an error or waits for an election.
 func TestEndToEndPlannedRestartsOfMachinesAreNotNoticed(t *testing.T) {
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	for i := range c.stores {
 		longest := leastOf(func() time.Duration { return c.restartMachine(i) }, election)
 		if longest > election {
@@ -36,7 +35,7 @@ func (c *cluster) restartMachine(i int) time.Duration {
 	c.t.Helper()
 	s, id := c.stores[i], uint64(i+1)
 	before := c.peersOf(id)
-	stop := c.writeOn()
+	stop := c.startWriters()
 	if how := s.stop(); how != "exit status 0" {
 		c.t.Errorf("%s ended with %s", s.spec.Name, how)
 	}
@@ -48,17 +47,16 @@ func (c *cluster) restartMachine(i int) time.Duration {
 	took := stop()
 	c.t.Logf("%d writes meanwhile: p50 %v, p99 %v, p99.9 %v, longest %v",
 		len(took), quantile(took, 0.5), quantile(took, 0.99), quantile(took, 0.999), quantile(took, 1))
-	c.settle()
-	c.caughtUp()
+	c.awaitHealthy()
+	c.awaitCaughtUp()
 	if after := c.peersOf(id); !maps.Equal(after, before) {
 		c.t.Errorf("%s had the names %v and has %v", s.spec.Name, before, after)
 	}
 	return quantile(took, 1)
 }
 
-// leastOf measures again, twice at most, while a time is beyond its limit, and
-// returns the least. What the cluster makes clients wait for it does every time; a
-// machine that stood still for a moment does not do so again.
+// leastOf measures up to three times, until a result is within the limit, and returns the
+// smallest. A delay caused by the cluster repeats; a stall of the test machine does not.
 func leastOf(measure func() time.Duration, limit time.Duration) time.Duration {
 	least := measure()
 	for again := 0; again < 2 && least > limit; again++ {
@@ -67,15 +65,15 @@ func leastOf(measure func() time.Duration, limit time.Duration) time.Duration {
 	return least
 }
 
-// writeOn has clients write until it is told to stop, or the test ends; then it
-// returns how long each write took, sorted. No write may fail.
-func (c *cluster) writeOn() (stop func() []time.Duration) {
+// startWriters writes until stop is called or the test ends. stop returns the sorted
+// latencies. No write may fail.
+func (c *cluster) startWriters() (stop func() []time.Duration) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	c.t.Cleanup(func() { cancel(); wg.Wait() })
-	took := make([][]time.Duration, writersOfAStop)
-	for w := range writersOfAStop {
+	took := make([][]time.Duration, backgroundWriters)
+	for w := range backgroundWriters {
 		kv := c.open()
 		wg.Go(func() {
 			defer kv.Close()

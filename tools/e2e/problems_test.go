@@ -16,7 +16,7 @@ import (
 )
 
 func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
-	c := found(t, 1, 1)
+	c := startCluster(t, 1, 1)
 	s := c.stores[0]
 	c.ctl("kv", "put", "k", "v")
 	if err := os.RemoveAll(s.logDir); err != nil {
@@ -24,14 +24,14 @@ func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
 	}
 	c.reportsProblem(s, "log_missing", "its Raft log is gone: files in "+s.logDir)
 
-	s.stop() // the remedy that the finding names
+	s.stop() // the remedy that cluster health suggests
 	s.start()
-	c.settle()
+	c.awaitHealthy()
 	c.stillHolds("k", "v")
 }
 
 func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
-	c := plan(t, 1, 1, "--log-retain-bytes=8388608")
+	c := planCluster(t, 1, 1, "--log-retain-bytes=8388608")
 	s, disk := c.stores[0], smallDisk(t, 170<<20)
 	s.replaceFlag("--raft-log-dir", disk)
 	c.begin()
@@ -45,12 +45,12 @@ func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
 	c.reportsProblem(s, "log_full", "its replicas accept no writes")
 
 	free()
-	c.settle()
+	c.awaitHealthy()
 	c.ctl("kv", "put", "k", "v")
 }
 
 func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
-	c := plan(t, 1, 1)
+	c := planCluster(t, 1, 1)
 	s, disk := c.stores[0], smallDisk(t, 256<<20)
 	s.replaceFlag("--data-dir", disk)
 	c.begin()
@@ -70,12 +70,12 @@ func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
 	freeFirst()
 	freeRest()
 	s.start()
-	c.settle()
+	c.awaitHealthy()
 	c.stillHolds("k", "v")
 }
 
 func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
-	c := plan(t, 1, 1)
+	c := planCluster(t, 1, 1)
 	disk := smallDisk(t, 200<<20)
 	c.pd.replaceFlag("--data-dir", disk)
 	c.pd.start()
@@ -85,7 +85,7 @@ func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
 }
 
 func TestEndToEndAStoreChecksItsFlagsAgainstTheCluster(t *testing.T) {
-	c := plan(t, 1, 1, "--label=Zone=a")
+	c := planCluster(t, 1, 1, "--label=Zone=a")
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	c.pd.start()
 	c.healthNames("waiting for stores")
@@ -105,12 +105,12 @@ func TestEndToEndAStoreChecksItsFlagsAgainstTheCluster(t *testing.T) {
 func (c *cluster) reportsProblem(s *process, kind, text string) {
 	c.t.Helper()
 	c.healthNames(text)
-	says(c.t, fmt.Sprint(s.ready()), "503", kind, text)
+	expectText(c.t, fmt.Sprint(s.ready()), "503", kind, text)
 	page, err := get("http://" + s.metrics + "/metrics")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	says(c.t, page.body, `miruvor_store_problem{kind="`+kind+`"} 1`)
+	expectText(c.t, page.body, `miruvor_store_problem{kind="`+kind+`"} 1`)
 	eventually(c.t, time.Minute, "exactly one log line", func() error {
 		if n := strings.Count(proc.Tail(s.spec.Log, 100), kind); n != 1 {
 			return fmt.Errorf("%d lines name %s", n, kind)
@@ -137,7 +137,7 @@ func (p *process) stopsForAFullDisk(dir string) {
 		how, _ := p.child.Ended()
 		return lacksText(how, "exit status 1")
 	})
-	says(p.t, proc.Tail(p.spec.Log, 1), "the disk is full", dir, "make room")
+	expectText(p.t, proc.Tail(p.spec.Log, 1), "the disk is full", dir, "make room")
 }
 
 func lacksText(text, part string) error {

@@ -15,11 +15,11 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 )
 
-// TestEndToEndAnswersAreThoseOfRedis runs random sequences of commands on a
+// TestEndToEndRepliesMatchRedis runs random sequences of commands on a
 // redis-server and on a cluster, and compares the answers.
-func TestEndToEndAnswersAreThoseOfRedis(t *testing.T) {
+func TestEndToEndRepliesMatchRedis(t *testing.T) {
 	theirs := redistest.Redis(t)
-	c := found(t, 3, 8)
+	c := startCluster(t, 3, 8)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			redis, ours := redistest.Dial(t, theirs), redistest.Dial(t, c.router.redis)
@@ -32,7 +32,7 @@ func TestEndToEndAnswersAreThoseOfRedis(t *testing.T) {
 	}
 }
 
-// tool finds a program of others, or skips the test.
+// tool finds a third-party program or skips the test.
 func tool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -42,8 +42,8 @@ func tool(t *testing.T, name string) string {
 	return path
 }
 
-// said runs a program that must end well and returns what it says.
-func said(t *testing.T, input, name string, args ...string) string {
+// runTool runs a program that must succeed and returns its output.
+func runTool(t *testing.T, input, name string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -91,29 +91,29 @@ assert r.info()["loading"] == 0
 print("fine")
 `
 
-// TestEndToEndRedisClientsWorkAsTheyAre drives the programs and libraries that
+// TestEndToEndRedisClientsWorkUnchanged drives the programs and libraries that
 // people use.
-func TestEndToEndRedisClientsWorkAsTheyAre(t *testing.T) {
-	c := found(t, 3, 8)
+func TestEndToEndRedisClientsWorkUnchanged(t *testing.T) {
+	c := startCluster(t, 3, 8)
 	_, port, err := net.SplitHostPort(c.router.redis)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Run("redis-cli", func(t *testing.T) {
 		cli := tool(t, "redis-cli")
-		out := said(t, "set greeting \"hello world\"\nget greeting\nincr n\nincr n\nhello 3\ninfo clients\nget none\n", cli, "-p", port)
+		out := runTool(t, "set greeting \"hello world\"\nget greeting\nincr n\nincr n\nhello 3\ninfo clients\nget none\n", cli, "-p", port)
 		for _, want := range []string{"OK\nhello world\n1\n2\n", "server redis", "connected_clients:1"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("redis-cli says %q, not %q", out, want)
 			}
 		}
-		said(t, "", cli, "-p", port, "--scan", "--pattern", "g*")
-		if out := said(t, "", cli, "-3", "-p", port, "--bigkeys", "-i", "0"); !strings.Contains(out, "strings") {
+		runTool(t, "", cli, "-p", port, "--scan", "--pattern", "g*")
+		if out := runTool(t, "", cli, "-3", "-p", port, "--bigkeys", "-i", "0"); !strings.Contains(out, "strings") {
 			t.Errorf("redis-cli --bigkeys says %q", out)
 		}
 	})
 	t.Run("redis-benchmark", func(t *testing.T) {
-		out := said(t, "", tool(t, "redis-benchmark"), "-p", port, "-q", "-n", "3000", "-r", "500", "-P", "16", "-t", "ping,set,get,incr,mset")
+		out := runTool(t, "", tool(t, "redis-benchmark"), "-p", port, "-q", "-n", "3000", "-r", "500", "-P", "16", "-t", "ping,set,get,incr,mset")
 		if strings.Contains(out, "Error") || strings.Count(out, "requests per second") != 6 {
 			t.Errorf("redis-benchmark says %q", out)
 		}
@@ -123,7 +123,7 @@ func TestEndToEndRedisClientsWorkAsTheyAre(t *testing.T) {
 		if exec.Command(py, "-c", "import redis").Run() != nil {
 			t.Skip("python3-redis is not installed: scripts/redis-tools installs it")
 		}
-		if out := said(t, "", py, "-c", python, port); out != "fine\n" {
+		if out := runTool(t, "", py, "-c", python, port); out != "fine\n" {
 			t.Error(out)
 		}
 	})
@@ -161,15 +161,15 @@ func goRedis(t *testing.T, c *cluster) {
 	if !crossed {
 		t.Error("no MSETNX of 20 over two keys met two shards")
 	}
-	// Listed for those who ask where the cluster is.
+	// cluster status lists the Redis address.
 	if out := c.ctl("cluster", "status"); !strings.Contains(out, "redis "+c.router.redis) {
 		t.Errorf("cluster status does not name %s:\n%s", c.router.redis, out)
 	}
 }
 
-// TestEndToEndRedisHearsOfAShardWithoutQuorum kills two of three stores.
-func TestEndToEndRedisHearsOfAShardWithoutQuorum(t *testing.T) {
-	c := found(t, 3, 2)
+// TestEndToEndRedisReportsAShardWithoutQuorum kills two of three stores.
+func TestEndToEndRedisReportsAShardWithoutQuorum(t *testing.T) {
+	c := startCluster(t, 3, 2)
 	r := redistest.Dial(t, c.router.redis)
 	r.Do("set", "a", "1")
 	c.stores[0].kill()

@@ -32,7 +32,7 @@ func TestTwoReleasesInEveryOrder(t *testing.T) {
 	for i, order := range upgradeOrders() {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
-			u := foundWithOldRelease(planWithLog(t, 3, []string{"memory", "disk"}[i%2]))
+			u := startWithOldRelease(planWithLog(t, 3, []string{"memory", "disk"}[i%2]))
 			byLetter := map[rune]*process{'p': u.pd, 'r': u.router, '1': u.stores[0], '2': u.stores[1], '3': u.stores[2]}
 			for _, release := range []string{u.newBin, u.oldBin} {
 				for _, letter := range order {
@@ -55,7 +55,7 @@ func TestTwoReleasesInEveryOrder(t *testing.T) {
 func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 	t.Parallel()
 	c, drivers := planDrivers(t)
-	u := foundWithOldRelease(c, drivers[1:]...)
+	u := startWithOldRelease(c, drivers[1:]...)
 	for _, release := range []string{u.newBin, u.oldBin} {
 		for _, d := range drivers {
 			u.replace(release, d)
@@ -69,7 +69,7 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 		}
 	}
 	// A setting that the old release does not know must not reset the others.
-	says(t, u.oldCtl("config", "get", "store.down-after"), "47m")
+	expectText(t, u.oldCtl("config", "get", "store.down-after"), "47m")
 	u.finish()
 }
 
@@ -77,7 +77,7 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 // Then the feature level is raised, and the old release cannot return.
 func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	t.Parallel()
-	u := foundWithOldRelease(plan(t, 3, 3))
+	u := startWithOldRelease(planCluster(t, 3, 3))
 	u.ctl("halt") // only this test moves replicas
 	u.replace(u.newBin, u.router)
 	againstOldStores := u.setBits()
@@ -105,12 +105,12 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	u.expectRaiseBlockedBy("router")
 	u.replace(u.newBin, u.router)
 	if before.Level == 1 {
-		says(t, againstOldStores, "-ERR this store does not know the call; upgrade it", "\r\nac\r\n")
-		says(t, u.setBits(), "-ERR the request needs feature level 2", "is at level 1", "\r\nac\r\n")
+		expectText(t, againstOldStores, "-ERR this store does not know the call; upgrade it", "\r\nac\r\n")
+		expectText(t, u.setBits(), "-ERR the request needs feature level 2", "is at level 1", "\r\nac\r\n")
 	}
 	u.show("cluster", "level")
 	u.raiseFeatureLevel()
-	says(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
+	expectText(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
 	u.show("cluster", "level")
 	if after := u.featureLevel(); after.CanRollBack {
 		t.Errorf("a way back is reported after the raise: %+v", after)
@@ -120,7 +120,7 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	terminateAll(u.stores[2])
 	u.expectTooOld(u.stores[2])
 	u.startFrom(u.newBin, u.stores[2])
-	empty := u.another(t, filepath.Join(t.TempDir(), "empty"))
+	empty := u.anotherStore(t, filepath.Join(t.TempDir(), "empty"))
 	empty.spec.Args = append(empty.spec.Args, fewReplicas)
 	u.expectTooOld(empty)
 	u.expectOldDriverNotToLead()
@@ -139,7 +139,7 @@ type upgrade struct {
 	rounds         int
 }
 
-func foundWithOldRelease(c *cluster, otherDrivers ...*process) *upgrade {
+func startWithOldRelease(c *cluster, otherDrivers ...*process) *upgrade {
 	c.t.Helper()
 	u := &upgrade{cluster: c, oldBin: os.Getenv("MIRUVOR_BIN_BEFORE"), newBin: built(c.t, "")}
 	if u.oldBin == "" {
@@ -192,7 +192,7 @@ func (u *upgrade) exercise() {
 	u.oldCtl("cluster", "status")
 	value := fmt.Sprint("round ", u.rounds)
 	u.oldCtl("kv", "put", "by-old-miructl", value)
-	says(u.t, u.oldCtl("kv", "get", "by-old-miructl"), value)
+	expectText(u.t, u.oldCtl("kv", "get", "by-old-miructl"), value)
 }
 
 // finish compares all replicas, and fails if a process ended or a client saw an error.
@@ -207,7 +207,7 @@ func (u *upgrade) finish() {
 func (u *upgrade) moveToFourthStore(id uint64) {
 	u.t.Helper()
 	eventually(u.t, 2*time.Minute, "the move to be accepted", func() error {
-		return u.ask(new(any), "shard", "move", fmt.Sprint(id), "--from", fmt.Sprint(id), "--to", "4")
+		return u.queryJSON(new(any), "shard", "move", fmt.Sprint(id), "--from", fmt.Sprint(id), "--to", "4")
 	})
 	u.placeLeaders(func(shard uint64, _ []uint64) uint64 {
 		if shard == id {
@@ -303,7 +303,7 @@ func (u *upgrade) restoreIntoOldRelease() {
 	u.t.Helper()
 	backup := filepath.Join(u.t.TempDir(), "backup")
 	u.ctl("backup", "create", backup)
-	old := plan(u.t, 1, 2, fewReplicas)
+	old := planCluster(u.t, 1, 2, fewReplicas)
 	for _, p := range old.all() {
 		p.install(u.oldBin)
 	}

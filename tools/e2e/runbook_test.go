@@ -47,7 +47,7 @@ func TestEndToEndRunbookFlagsParse(t *testing.T) {
 
 // The commands run as printed, with the directories and addresses of the test.
 func TestEndToEndRunbookCommandsStartAStoreBesideAnother(t *testing.T) {
-	c := found(t, 1, 1)
+	c := startCluster(t, 1, 1)
 	stores := 1
 	for _, command := range runbookCommands(t, "stores.md") {
 		flags, isStore := strings.CutPrefix(command, "miruvor-kvnode")

@@ -27,7 +27,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.startAgain()
 			want := storedRecords(t, dir)
 			c.expectOnEveryReplica(want)
-			says(t, c.ctl("config", "get", "store.down-after"), "47m")
+			expectText(t, c.ctl("config", "get", "store.down-after"), "47m")
 
 			want = c.addSamples(want, "opened")
 			c.terminate()
@@ -44,7 +44,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 }
 
 func TestEndToEndStoredBackupsRestore(t *testing.T) {
-	c := found(t, 1, 2, fewReplicas)
+	c := startCluster(t, 1, 2, fewReplicas)
 	for _, dir := range storedBuilds(t) {
 		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
 		c.ctl("backup", "restore", filepath.Join(dir, "backup"))
@@ -68,7 +68,7 @@ func (c *cluster) expectRestored(original contents) {
 }
 
 func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
-	c, backup := found(t, 1, 1, fewReplicas), filepath.Join(t.TempDir(), "backup")
+	c, backup := startCluster(t, 1, 1, fewReplicas), filepath.Join(t.TempDir(), "backup")
 	c.ctl("backup", "create", backup)
 	needed := c.formats(backup)
 	for level := range c.featureLevel().Newest {
@@ -162,7 +162,7 @@ func (c *cluster) featureLevel() (report levelReport) {
 	if !strings.Contains(c.ctl("cluster", "--help"), "\n  level ") {
 		return levelReport{Level: 1, Newest: 1}
 	}
-	eventually(c.t, time.Minute, "the feature level", func() error { return c.ask(&report, "cluster", "level") })
+	eventually(c.t, time.Minute, "the feature level", func() error { return c.queryJSON(&report, "cluster", "level") })
 	return report
 }
 

@@ -73,7 +73,7 @@ func storeData(t *testing.T, target, raftLog string) {
 // planWithLog plans a cluster of three shards with the given raft.log.
 func planWithLog(t *testing.T, stores int, raftLog string) *cluster {
 	t.Helper()
-	c := plan(t, stores, 3)
+	c := planCluster(t, stores, 3)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log="+raftLog)
 	if raftLog == "disk" {
 		for _, s := range c.stores {

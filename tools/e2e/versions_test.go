@@ -8,17 +8,17 @@ import (
 )
 
 func TestEndToEndARestoredClusterRefusesVersionsOfTheOriginal(t *testing.T) {
-	original := found(t, 1, 1)
+	original := startCluster(t, 1, 1)
 	original.ctl("kv", "put", "k", "monday")
 	dir := filepath.Join(t.TempDir(), "b")
 	original.ctl("backup", "create", dir)
-	monday := original.held()["k"].Version
+	monday := original.allRecords()["k"].Version
 	original.ctl("kv", "put", "k", "tuesday")
-	tuesday := original.held()["k"].Version
+	tuesday := original.allRecords()["k"].Version
 
-	restored := found(t, 1, 1)
+	restored := startCluster(t, 1, 1)
 	restored.ctl("backup", "restore", dir)
-	if v := restored.held()["k"].Version; v <= tuesday || v >= 1<<53 {
+	if v := restored.allRecords()["k"].Version; v <= tuesday || v >= 1<<53 {
 		t.Errorf("safety violation: version %d after the restore, %d before", v, tuesday)
 	}
 	kv := restored.open()
@@ -26,5 +26,5 @@ func TestEndToEndARestoredClusterRefusesVersionsOfTheOriginal(t *testing.T) {
 	if r, err := kv.Put(t.Context(), []byte("k"), []byte("stale"), client.IfVersion(monday)); err != nil || r.Applied {
 		t.Errorf("a write on the condition of an old version: %+v, %v", r, err)
 	}
-	says(t, restored.ctl("cluster", "level", "raise"), "feature level 2 (newest: 2)", "only by restoring a backup")
+	expectText(t, restored.ctl("cluster", "level", "raise"), "feature level 2 (newest: 2)", "only by restoring a backup")
 }

@@ -8,13 +8,12 @@ import (
 	"time"
 )
 
-// Six stores stand in three zones, and no two replicas of a shard may share one.
-// A zone is lost, under load: every shard goes on, and what is missing is not
-// crammed into the zones that are left. Told that it may be, it is; and when the
-// zone is back and the rule too, all stand apart again.
+// Six stores run in three zones, with strict zone isolation. When a zone is lost under load,
+// all shards stay available and no replica is rebuilt until isolation is relaxed. Once the
+// zone and the rule are back, the replicas spread out again.
 func TestEndToEndScenarioAZoneIsLost(t *testing.T) {
 	scenario(t)
-	c := plan(t, 6, 16)
+	c := planCluster(t, 6, 16)
 	zones := map[uint64]string{}
 	for i, s := range c.stores {
 		zones[uint64(i+1)] = string('a' + rune(i/2))
@@ -23,9 +22,9 @@ func TestEndToEndScenarioAZoneIsLost(t *testing.T) {
 	c.begin()
 	c.ctl("config", "set", "store.down-after", "8s")
 	c.ctl("config", "set", "placement.isolation", "zone")
-	eventually(t, time.Minute, "every shard to stand in three zones", func() error { return c.standIn(zones, 3, 3) })
+	eventually(t, time.Minute, "every shard to stand in three zones", func() error { return c.checkSpread(zones, 3, 3) })
 
-	stop := c.writeOn()
+	stop := c.startWriters()
 	killAll(c.stores[4], c.stores[5])
 	lost := time.Now()
 	eventually(t, 30*time.Second, "the stores of the lost zone to be given up", func() error {
@@ -36,9 +35,9 @@ func TestEndToEndScenarioAZoneIsLost(t *testing.T) {
 		}
 		return nil
 	})
-	eventually(t, 30*time.Second, "every shard to be led", func() error { return c.standIn(zones, 2, 2) })
+	eventually(t, 30*time.Second, "every shard to be led", func() error { return c.checkSpread(zones, 2, 2) })
 	c.refusedFor("isolation")
-	if err := c.standIn(zones, 2, 2); err != nil {
+	if err := c.checkSpread(zones, 2, 2); err != nil {
 		t.Errorf("crammed into two zones against the rule: %v", err)
 	}
 	eventually(t, 10*time.Second, "health to say what is missing", func() error {
@@ -52,20 +51,20 @@ func TestEndToEndScenarioAZoneIsLost(t *testing.T) {
 
 	told := time.Now()
 	c.ctl("config", "set", "placement.isolation", "")
-	eventually(t, time.Minute, "every shard to have three replicas in two zones", func() error { return c.standIn(zones, 3, 2) })
+	eventually(t, time.Minute, "every shard to have three replicas in two zones", func() error { return c.checkSpread(zones, 3, 2) })
 	t.Logf("all replicas were rebuilt in two zones %v after that was allowed", time.Since(told).Round(100*time.Millisecond))
 
 	back := time.Now()
 	c.stores[4].start()
 	c.stores[5].start()
 	c.ctl("config", "set", "placement.isolation", "zone")
-	eventually(t, time.Minute, "every shard to stand in three zones again", func() error { return c.standIn(zones, 3, 3) })
-	t.Logf("all stood apart again %v after the zone was back", time.Since(back).Round(100*time.Millisecond))
+	eventually(t, time.Minute, "every shard to stand in three zones again", func() error { return c.checkSpread(zones, 3, 3) })
+	t.Logf("replicas were spread again %v after the zone was back", time.Since(back).Round(100*time.Millisecond))
 }
 
-// standIn reports whether every shard is led and has so many running voters in
-// so many zones.
-func (c *cluster) standIn(zones map[uint64]string, voters, apart int) error {
+// checkSpread returns an error unless every shard has a leader and the given numbers of
+// running voters and zones.
+func (c *cluster) checkSpread(zones map[uint64]string, voters, apart int) error {
 	for _, s := range c.shardList() {
 		var in []string
 		running := 0
@@ -83,8 +82,7 @@ func (c *cluster) standIn(zones map[uint64]string, voters, apart int) error {
 	return nil
 }
 
-// refusedFor waits until a shard is asked about and a store is refused for it by
-// the named filter.
+// refusedFor waits until the explanation of a shard shows a store rejected by the filter.
 func (c *cluster) refusedFor(filter string) {
 	c.t.Helper()
 	eventually(c.t, 30*time.Second, "a store to be refused by the filter "+filter, func() error {

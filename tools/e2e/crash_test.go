@@ -13,11 +13,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Every process dies at the same moment, in the middle of a load. Stores and
-// router come back in any order, the placement driver last, and all that was
-// loaded before is there. The load itself goes on as if nothing had been.
+// All processes are killed during a load and restart, the placement driver last. No data is
+// lost and the load completes.
 func TestEndToEndEveryProcessDiesAndThePlacementDriverComesBackLast(t *testing.T) {
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)
 	c.beginLoad(input).wait()
 
@@ -41,20 +40,20 @@ func TestEndToEndEveryProcessDiesAndThePlacementDriverComesBackLast(t *testing.T
 		c.pd.start()
 		load.wait()
 		c.verify(input)
-		c.settle()
+		c.awaitHealthy()
 	}
 }
 
-// The same with logs on disks, and reads under leases: all that was loaded is
-// there, and every replica has kept its log, for it goes by its name of before.
+// The same with logs on disk and lease reads. Unchanged replica IDs show that every replica
+// kept its log.
 func TestEndToEndEveryProcessDiesWithItsLogOnADisk(t *testing.T) {
-	c := plan(t, 3, 4)
+	c := planCluster(t, 3, 4)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk", "--reads-lease")
 	for _, s := range c.stores {
 		s.logBesideData()
 	}
 	c.begin()
-	says(t, c.ctl("cluster", "status"), "raft.log=disk", "reads.lease=on")
+	expectText(t, c.ctl("cluster", "status"), "raft.log=disk", "reads.lease=on")
 	input := smallInput(t, 1_000)
 	c.beginLoad(input).wait()
 	c.verify(input)
@@ -78,7 +77,7 @@ func TestEndToEndEveryProcessDiesWithItsLogOnADisk(t *testing.T) {
 		p.start()
 	}
 	load.wait()
-	c.settle()
+	c.awaitHealthy()
 	c.verify(input)
 	if after := names(); after != before {
 		t.Errorf("replicas were called\n%s and are called\n%s", before, after)
@@ -101,11 +100,10 @@ func (p *process) ready() error {
 	return err
 }
 
-// A machine crash takes the Raft log along: the store comes back under new
-// names, its groups take it in, and after each of the three has lost its log
-// nothing is missing.
-func TestEndToEndEachStoreInTurnLosesTheMemoryOfItsMachine(t *testing.T) {
-	c := found(t, 3, 16)
+// Each store in turn loses its Raft log, as in a machine crash, and rejoins with new replica
+// IDs. No data is lost.
+func TestEndToEndEachStoreInTurnLosesItsLog(t *testing.T) {
+	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)
 	c.beginLoad(input).wait()
 
@@ -119,9 +117,9 @@ func TestEndToEndEachStoreInTurnLosesTheMemoryOfItsMachine(t *testing.T) {
 		load := c.beginLoad(input)
 		s.start()
 		load.wait()
-		// Until it reports, it is known as it was before.
-		eventually(t, time.Minute, s.spec.Name+" to be a member under new names", func() error { return c.renamed(id, before) })
-		c.settle()
+		// The old replica IDs are listed until the store reports.
+		eventually(t, time.Minute, s.spec.Name+" to rejoin with new replica IDs", func() error { return c.hasNewReplicaIDs(id, before) })
+		c.awaitHealthy()
 
 		after := c.peersOf(id)
 		for shard, name := range after {
@@ -138,12 +136,11 @@ func TestEndToEndEachStoreInTurnLosesTheMemoryOfItsMachine(t *testing.T) {
 		}
 		c.verify(input)
 	}
-	c.caughtUp()
+	c.awaitCaughtUp()
 }
 
-// renamed says which replica of a store still goes by its name of before, or is
-// not there.
-func (c *cluster) renamed(store uint64, before map[uint64]string) error {
+// hasNewReplicaIDs returns an error if a replica of the store is missing or has its old ID.
+func (c *cluster) hasNewReplicaIDs(store uint64, before map[uint64]string) error {
 	now := c.peersOf(store)
 	for shard, name := range before {
 		if now[shard] == name || now[shard] == "" {
@@ -153,10 +150,9 @@ func (c *cluster) renamed(store uint64, before map[uint64]string) error {
 	return nil
 }
 
-// The placement driver is not on the way of reads and writes. They go on while
-// it is dead, a store dies, and that store returns.
+// Reads and writes continue without a placement driver, even while a store restarts.
 func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 
 	c.pd.kill()
@@ -166,8 +162,8 @@ func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
 	c.beginLoad(input).wait()
 	c.stores[1].start()
 	eventually(t, 30*time.Second, "the store to be ready", c.stores[1].ready)
-	// Without a placement driver both others must know of its new life before its
-	// replicas vote: its former one might live still (R1).
+	// Without a placement driver, both peers must know of the restart before the store's replicas
+	// vote, because the old process might still run (R1).
 	eventually(t, 30*time.Second, "the others to know the store", func() error {
 		if c.stores[1].metric(t, "miruvor_transport_connected_stores", "") < 2 {
 			return errors.New("it is not connected to both")
@@ -180,14 +176,14 @@ func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
 	c.stores[0].start()
 
 	c.pd.start()
-	c.settle()
+	c.awaitHealthy()
 	c.verify(input)
 }
 
-// A router that dies takes the calls under way along, as unknown. It keeps
-// nothing, so the next one serves at once, also a client that is open.
+// Calls in flight at a killed router end as unknown. The router is stateless, so after a
+// restart it serves at once, existing clients included.
 func TestEndToEndARouterDiesAndServesAgain(t *testing.T) {
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 	kv := c.open()
 	defer kv.Close()

@@ -8,11 +8,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A process stands still, as when its host holds the machine up: its system goes on
-// and accepts whatever is sent. What was under way there and what comes after it
-// is done by others, without an error, before it goes on.
-func TestEndToEndWhoStandsStillIsLeftAlone(t *testing.T) {
-	c := found(t, 3, 16)
+// A process is paused while its kernel still accepts connections and data. Requests in flight
+// and new ones must succeed elsewhere before it resumes.
+func TestEndToEndRequestsAvoidAnUnresponsiveProcess(t *testing.T) {
+	c := startCluster(t, 3, 16)
 	second := c.secondRouter()
 	kv, err := client.Open(t.Context(), c.router.addr+","+second.addr, client.Options{})
 	if err != nil {
@@ -27,13 +26,13 @@ func TestEndToEndWhoStandsStillIsLeftAlone(t *testing.T) {
 		func() *process { return c.stores[c.leadsMost().ID-1] },
 	} {
 		count.await(t, int64(2*i+1)*total/7)
-		still := choose()
-		signal(still, syscall.SIGSTOP)
+		paused := choose()
+		signal(paused, syscall.SIGSTOP)
 		began := time.Now()
 		count.await(t, int64(2*i+2)*total/7)
-		t.Logf("%d increments while %s stood still, in %v", total/7, still.spec.Name, time.Since(began).Round(time.Millisecond))
-		signal(still, syscall.SIGCONT)
-		eventually(t, 30*time.Second, still.spec.Name+" to be ready", still.ready)
+		t.Logf("%d increments while %s was paused, in %v", total/7, paused.spec.Name, time.Since(began).Round(time.Millisecond))
+		signal(paused, syscall.SIGCONT)
+		eventually(t, 30*time.Second, paused.spec.Name+" to be ready", paused.ready)
 	}
 	count.calling.Wait()
 	count.check(t, kv)

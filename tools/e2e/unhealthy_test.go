@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// scenario skips what takes too long for every run: make scenarios.
+// scenario skips a slow test unless make scenarios runs it.
 func scenario(t *testing.T) {
 	t.Helper()
 	if os.Getenv("E2E_SCENARIOS") == "" {
@@ -23,14 +23,13 @@ const (
 	flapTime = 3 * time.Second
 )
 
-// A store dies every few seconds and is back a few seconds later. The cluster
-// is no worse for it than with the store gone: no replica moves because of it,
-// and soon nothing leads there.
+// A store crashes and restarts every few seconds. That must be no worse than its absence: no
+// replica moves, and it soon leads no shard.
 func TestEndToEndScenarioAStoreFlaps(t *testing.T) {
 	scenario(t)
-	c := found(t, 3, 16)
+	c := startCluster(t, 3, 16)
 	flapping := c.stores[2]
-	stop := c.writeOn()
+	stop := c.startWriters()
 	for round := range flaps {
 		flapping.kill()
 		<-time.After(flapTime)
@@ -45,7 +44,7 @@ func TestEndToEndScenarioAStoreFlaps(t *testing.T) {
 
 	t.Logf("it flapped: %.0f writes/s, p99 %v, longest %v; it is gone: %.0f writes/s, p99 %v, longest %v", perSecond(with, 2*flaps*flapTime),
 		quantile(with, 0.99), quantile(with, 1), perSecond(without, flaps*flapTime/2), quantile(without, 0.99), quantile(without, 1))
-	if longest := quantile(with, 1); longest > 2*mostStandstill { // it begins with the death of a leader
+	if longest := quantile(with, 1); longest > 2*maxStall { // it begins with the death of a leader
 		t.Errorf("a write took %v", longest)
 	}
 	if steady.Leaders > 0 {
@@ -62,11 +61,11 @@ func perSecond(writes []time.Duration, span time.Duration) float64 {
 	return float64(len(writes)) / span.Seconds()
 }
 
-// The disk of a store takes 100 ms for every write. Whatever it leads goes to
-// others, no replica moves, and clients soon write as fast as before.
+// Every disk write of one store takes 100 ms. Its leaderships move, its replicas stay, and
+// write latency recovers.
 func TestEndToEndScenarioAStoreIsSlow(t *testing.T) {
 	scenario(t)
-	c := plan(t, 3, 16)
+	c := planCluster(t, 3, 16)
 	slow := c.stores[2]
 	slowDown := slowDisk(t, slow)
 	c.begin()
@@ -77,7 +76,7 @@ func TestEndToEndScenarioAStoreIsSlow(t *testing.T) {
 		return nil
 	})
 	quiet := c.writeFor(3 * time.Second)
-	stop := c.writeOn()
+	stop := c.startWriters()
 	slowDown()
 	began := time.Now()
 	eventually(t, time.Minute, "the slow store to lead nothing", func() error {
@@ -111,19 +110,18 @@ type operation struct {
 	Steps []string
 }
 
-// history lists the operators that ended.
+// history lists the finished operations.
 func (c *cluster) history() []operation {
 	c.t.Helper()
 	var list []operation
-	if err := c.ask(&list, "op", "history"); err != nil {
+	if err := c.queryJSON(&list, "op", "history"); err != nil {
 		c.t.Fatal(err)
 	}
 	return list
 }
 
-// slowDisk has a store write through a library that waits before each write of
-// RocksDB from slowDown on. The Raft log, which the store writes by itself, is
-// as fast as ever: it lies in memory.
+// slowDisk preloads a library that delays RocksDB's writes once slowDown is called. The Raft
+// log in memory is not affected.
 func slowDisk(t *testing.T, s *process) (slowDown func()) {
 	t.Helper()
 	dir := t.TempDir()

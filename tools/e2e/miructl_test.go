@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// answer is what a person gets from a command line.
+// answer is the output and exit code of a command.
 type answer struct {
 	out, err string
 	code     int
@@ -31,7 +31,7 @@ func miructl(t *testing.T, input, endpoint string, args ...string) answer {
 	return answer{out.String(), errOut.String(), cmd.ProcessState.ExitCode()}
 }
 
-// ctl runs a command line that must do what it says.
+// ctl runs a miructl command that must succeed.
 func (c *cluster) ctl(args ...string) string {
 	c.t.Helper()
 	got := miructl(c.t, "", c.router.addr, args...)
@@ -41,7 +41,7 @@ func (c *cluster) ctl(args ...string) string {
 	return got.out
 }
 
-// status is what miructl cluster status -o json says, as far as tests ask.
+// status is the part of miructl cluster status -o json that tests use.
 type status struct {
 	Phase                 string   `json:"phase"`
 	StoresUp              int      `json:"stores_up"`
@@ -82,8 +82,8 @@ type replica struct {
 	Connected bool `json:"connected"`
 }
 
-// ask runs a command line with -o json against the placement driver.
-func (c *cluster) ask(into any, args ...string) error {
+// queryJSON runs a command line with -o json against the placement driver.
+func (c *cluster) queryJSON(into any, args ...string) error {
 	got := miructl(c.t, "", c.pd.addr, append(args, "-o", "json")...)
 	if got.code != 0 {
 		return errors.New(got.err)
@@ -92,14 +92,14 @@ func (c *cluster) ask(into any, args ...string) error {
 }
 
 func (c *cluster) status() (s status, err error) {
-	err = c.ask(&s, "cluster", "status")
+	err = c.queryJSON(&s, "cluster", "status")
 	return s, err
 }
 
 func (c *cluster) storeList() []store {
 	c.t.Helper()
 	var list struct{ Stores []store }
-	if err := c.ask(&list, "store", "ls"); err != nil {
+	if err := c.queryJSON(&list, "store", "ls"); err != nil {
 		c.t.Fatal(err)
 	}
 	return list.Stores
@@ -108,7 +108,7 @@ func (c *cluster) storeList() []store {
 func (c *cluster) shardList() []shard {
 	c.t.Helper()
 	var list struct{ Shards []shard }
-	if err := c.ask(&list, "shard", "ls"); err != nil {
+	if err := c.queryJSON(&list, "shard", "ls"); err != nil {
 		c.t.Fatal(err)
 	}
 	return list.Shards
@@ -122,9 +122,9 @@ func (c *cluster) registered(n int) error {
 	return err
 }
 
-// settle waits until all stores are up, every shard is led and fully
-// replicated, the router is known, and nothing needs a person's attention.
-func (c *cluster) settle() {
+// awaitHealthy waits until all stores are up, all shards have a leader and all replicas, the
+// router is registered, and no action is required.
+func (c *cluster) awaitHealthy() {
 	c.t.Helper()
 	eventually(c.t, time.Minute, "the cluster to be whole", func() error {
 		s, err := c.status()
@@ -150,7 +150,7 @@ func (c *cluster) leadsMost() (most store) {
 	return most
 }
 
-// peersOf returns the names of a store's replicas, by shard.
+// peersOf returns a store's replica IDs by shard.
 func (c *cluster) peersOf(store uint64) map[uint64]string {
 	c.t.Helper()
 	names := map[uint64]string{}
