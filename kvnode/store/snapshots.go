@@ -214,7 +214,7 @@ func (e snapshotStaged) handle(w *worker) {
 	h := e.hosted
 	staged := &shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.incomingSnapshot}
 	if w.replicas[h.shard] != h || !h.permitted || !h.replica.Restore(staged) {
-		w.applier.jobs.post(job{task: dropSnapshot{e.incomingSnapshot}})
+		w.applier.jobs.post(job{task: dropSnapshot(e)})
 		return
 	}
 	w.touch(h)
