@@ -36,7 +36,7 @@ linters:
   settings:
     errcheck:
       exclude-functions:
-        # Written to people or to memory; whoever reads it sees that it lacks.
+        # These write to a terminal or to memory, where missing output is obvious.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln

@@ -11,9 +11,8 @@ const (
 	// first 22 generations of level 1, and keeps them below 2^53 until the year
 	// 2112, so that they are exact as JSON numbers.
 	versionOrigin = 1 << 52
-	// minGenerationGap is the least by which a recovery raises the base. Writes
-	// that the recovery lost keep their versions to themselves even if the clock
-	// of the placement driver went back, unless there are more of them than this.
+	// minGenerationGap is the least by which a recovery raises the base. It reuses
+	// no version unless it loses more writes than this.
 	minGenerationGap = 1 << 26
 )
 
@@ -27,12 +26,15 @@ func NewState(generation uint32, l level.Level, atMs uint64) State {
 	return s
 }
 
-// InGeneration is the state from which a later generation, formed at a time in
-// ms since 1970, continues s.
-func (s State) InGeneration(generation uint32, atMs uint64) State {
-	if s.VersionBase != 0 {
-		least := s.VersionBase + uint64(generation-s.Generation)*minGenerationGap
-		s.VersionBase = max(least, versionAt(atMs)-s.Sequence)
+// InGeneration is the state from which a later generation continues s. The base
+// catches up with the shard's time.
+//
+// Invariant: the result depends on s alone, and is the same whether or not the
+// replica took part in the generations between. Otherwise replicas that start from
+// one position would give different versions to one write.
+func (s State) InGeneration(generation uint32) State {
+	for g := s.Generation; g < generation && s.VersionBase != 0; g++ {
+		s.VersionBase = max(s.VersionBase+minGenerationGap, versionAt(s.Time)-s.Sequence)
 	}
 	s.Generation, s.Epoch = generation, Epoch{}
 	return s

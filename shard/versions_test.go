@@ -15,11 +15,12 @@ const (
 func TestANewShardStartsAboveTheVersionsOfEarlierOnes(t *testing.T) {
 	busy := NewState(1, level.Replicated, createdMs)
 	busy.Sequence = dayMs * 500 // half a million writes per second
+	busy.Time = createdMs + dayMs
 	later := NewState(1, level.Replicated, createdMs+dayMs+1)
 	for name, earlier := range map[string]State{
 		"busy":            busy,
-		"just recovered":  busy.InGeneration(9, createdMs+dayMs),
-		"the first level": NewState(1, level.First, createdMs).InGeneration(22, createdMs),
+		"just recovered":  busy.InGeneration(2),
+		"the first level": NewState(1, level.First, createdMs).InGeneration(22),
 	} {
 		if later.Version() <= earlier.Version() {
 			t.Errorf("%s: version %d, and the new shard starts at %d", name, earlier.Version(), later.Version())
@@ -31,9 +32,10 @@ func TestARecoveryDoesNotReuseTheVersionsOfLostWrites(t *testing.T) {
 	for _, l := range []level.Level{level.First, level.Replicated} {
 		for _, clock := range []uint64{0, createdMs - dayMs, createdMs, createdMs + dayMs} {
 			base := NewState(1, l, createdMs)
+			base.Time = clock
 			lost := base
 			lost.Sequence += 50_000_000
-			if next := base.InGeneration(2, clock); next.Version() < lost.Version() || next.Level != l {
+			if next := base.InGeneration(2); next.Version() < lost.Version() || next.Level != l {
 				t.Errorf("level %d, clock %d: %+v follows the lost version %d", l, clock, next, lost.Version())
 			}
 		}
@@ -44,5 +46,15 @@ func TestVersionsAreExactAsJSONNumbers(t *testing.T) {
 	at := time.Date(2112, 1, 1, 0, 0, 0, 0, time.UTC)
 	if s := NewState(1, level.Newest, uint64(at.UnixMilli())); s.Version() >= 1<<53 {
 		t.Errorf("version %d", s.Version())
+	}
+}
+
+func TestAReplicaThatSkippedAGenerationGetsTheSameVersions(t *testing.T) {
+	for _, ageMs := range []uint64{0, 100_000, dayMs} {
+		s := NewState(1, level.Replicated, createdMs)
+		s.Time, s.Sequence = createdMs+ageMs, 7
+		if stepwise, direct := s.InGeneration(2).InGeneration(3), s.InGeneration(3); stepwise != direct {
+			t.Errorf("at an age of %d ms: %+v and %+v", ageMs, stepwise, direct)
+		}
 	}
 }

@@ -43,7 +43,7 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 		}
 		return
 	}
-	state, conf := d.state.InGeneration(f.Generation, f.AtMs), configuration(f)
+	state, conf := d.state.InGeneration(f.Generation), configuration(f)
 	// The fence and the removed IDs carry over, so old instructions stay void.
 	conf.Fence, conf.Departed = d.conf.Fence, d.conf.Departed
 	if f.BaseIndex == 0 { // no replica had started any generation
