@@ -1,0 +1,66 @@
+package archtest
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// replacements lists words that an engineer of this field would not search for.
+var replacements = map[string]string{
+	"anew":         "again, or recovered",
+	"stand still":  "unresponsive",
+	"stands still": "unresponsive",
+	"great":        "large",
+	"door":         "listener or protocol",
+	"doors":        "listeners or protocols",
+	"storey":       "layer",
+	"heir":         "transferee",
+	"let go of":    "release or remove",
+	"lets go of":   "releases or removes",
+	"call off":     "cancel",
+	"called off":   "cancelled",
+	"whoever":      "the name of the component",
+	"nobody":       "the name of the component",
+	"a person":     "an administrator, or action required",
+	"visitor":      "connection",
+	"bury":         "remove",
+	"limbo":        "pending drop",
+}
+
+var (
+	// word also splits identifiers in camel case.
+	word = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]`)
+	// releasedName matches names that scripts rely on.
+	releasedName = regexp.MustCompile(`--doors|"doors"|"needs a person"|NobodyRetries|nobody: change the request|writes: nobody blindly`)
+	textFiles    = []string{".go", ".proto", ".md", ".yml", ".yaml", ".service", ".env"}
+)
+
+// Words finds the words of replacements in code, messages and documents.
+func Words(root fs.FS) ([]Violation, error) {
+	var found []Violation
+	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && name != "." && (entry.Name()[0] == '.' || entry.Name() == "testdata"):
+			return fs.SkipDir
+		case entry.IsDir(), !slices.Contains(textFiles, path.Ext(name)), strings.HasSuffix(name, ".pb.go"), strings.HasPrefix(name, "internal/archtest/words"):
+			return nil
+		}
+		text, err := fs.ReadFile(root, name)
+		for i, line := range strings.Split(releasedName.ReplaceAllString(string(text), ""), "\n") {
+			words := " " + strings.ToLower(strings.Join(word.FindAllString(line, -1), " ")) + " "
+			for old, better := range replacements {
+				if strings.Contains(words, " "+old+" ") {
+					found = append(found, Violation{fmt.Sprintf("%s:%d", name, i+1), fmt.Sprintf("says %q: write %s", old, better)})
+				}
+			}
+		}
+		return err
+	})
+	return found, err
+}
