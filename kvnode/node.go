@@ -73,7 +73,7 @@ func New(c Config) (*Node, error) {
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
 	n.setPhase("starting")
-	if err := listen.Told(c.Addr, c.AdvertiseAddr); err != nil {
+	if err := listen.CheckAdvertised(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err
 	}
 	var err error

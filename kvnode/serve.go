@@ -113,5 +113,5 @@ func (s *shardsServer) start(_ context.Context, calls []*kvpb.Request, answers *
 func respond(r *store.Request, response *kvpb.Response) {
 	b := r.Context.(*requestBatch)
 	response.TookUs = uint32(min(time.Since(b.received).Microseconds(), math.MaxUint32))
-	b.answers.Land(r.Call.SizeVT(), admit(&b.server.unsent, response))
+	b.answers.Respond(r.Call.SizeVT(), admit(&b.server.unsent, response))
 }

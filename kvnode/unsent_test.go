@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Routers that ask for more than they take are refused, until they have taken it.
+// Routers that do not read their responses are refused until they catch up.
 func TestUnsentResponsesAreBounded(t *testing.T) {
 	u := &budget.Budget{Max: maxUnsentBytes}
 	value := make([]byte, 4<<20)

@@ -52,7 +52,7 @@ func New(c Config) (*Server, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	if err := listen.Told(c.Addr, c.AdvertiseAddr); err != nil {
+	if err := listen.CheckAdvertised(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err
 	}
 	credentials, err := c.TLS.Server()

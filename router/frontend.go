@@ -70,11 +70,11 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	crowd := listen.Limit(l, r.config.MaxClients)
-	d.listener = crowd
+	limited := listen.Limit(l, r.config.MaxClients)
+	d.listener = limited
 	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	registry.MustRegister(
-		gauge("grpc_connections", "Open gRPC connections.", func() float64 { return float64(crowd.Open()) }),
+		gauge("grpc_connections", "Open gRPC connections.", func() float64 { return float64(limited.Open()) }),
 		gauge("unsent_response_bytes", "Bytes of large responses that gRPC clients have not read yet.", unsent),
 		gauge("untaken_bytes", "Alias of miruvor_router_unsent_response_bytes.", unsent),
 	)

@@ -34,7 +34,7 @@ func (s *server) start(ctx context.Context, request *kvpb.Request, answers *call
 	id, size := request.Id, request.SizeVT()
 	respond := func(answer *kvpb.Response) {
 		answer.Id = id
-		answers.Land(size, s.responses.admit(answer))
+		answers.Respond(size, s.responses.admit(answer))
 	}
 	if d := first(check(request), checkID(id), s.checkServing()); d != nil {
 		respond(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})

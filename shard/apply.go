@@ -10,7 +10,7 @@ import (
 // apply executes a command. Its writes stay in the overlay until Flush, so that an atomic
 // batch can roll them back.
 func (m *Machine) apply(c *command.Command) (Outcome, error) {
-	if m.bytesWritten+m.bytesReturned >= command.MaxMade && c.MayMakeMore() {
+	if m.bytesWritten+m.bytesReturned >= command.MaxOutput && c.MayAmplify() {
 		return Outcome{Refusal: EntryBudgetExceeded}, nil
 	}
 	var out Outcome
@@ -58,7 +58,7 @@ func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
 		if c.Atomic && !out.Writes[i].Applied {
 			out.Applied = false
 		}
-		if m.bytesWritten-made > command.MaxMade {
+		if m.bytesWritten-made > command.MaxOutput {
 			out = batchTooLarge(len(c.Writes))
 			break
 		}

@@ -41,7 +41,7 @@ func expireAll(keys int) (all []command.Command) {
 // A small command can rewrite a large value. Commands over the entry's budget are retried and
 // take effect once, regardless of batching.
 func TestAnEntryStaysWithinItsOutputBudget(t *testing.T) {
-	const keys, fit = 40, command.MaxMade / command.MaxValue
+	const keys, fit = 40, command.MaxOutput / command.MaxValue
 	for _, alone := range []bool{true, false} {
 		h := newHarness(t)
 		h.now = 100
@@ -63,9 +63,9 @@ func TestAnEntryStaysWithinItsOutputBudget(t *testing.T) {
 	}
 }
 
-// A batch that would make too much does nothing, be it atomic or not.
+// This holds for atomic and non-atomic batches.
 func TestABatchOverTheOutputBudgetHasNoEffect(t *testing.T) {
-	const keys, fit = 40, command.MaxMade / command.MaxValue
+	const keys, fit = 40, command.MaxOutput / command.MaxValue
 	h := newHarness(t)
 	h.now = 100
 	h.large(keys, true)

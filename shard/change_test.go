@@ -180,8 +180,8 @@ func TestAMachineStopsAtItsRemoval(t *testing.T) {
 	}
 }
 
-// No log forgets what its own state may lose with the power (R28).
-func TestALogIsNotCutAboveTheDurableState(t *testing.T) {
+// A log retains the entries whose applied state a power loss could undo (R28).
+func TestLogIsNotCompactedAboveTheDurableState(t *testing.T) {
 	id := ident.PeerID(name(1, 1))
 	conf := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
 	log := raftlog.New(1, 1, id, raftlog.Position{Index: 1, Term: 1}, conf.ConfState, 1)

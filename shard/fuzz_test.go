@@ -36,8 +36,7 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzFloats reads numbers: what is written for one means it, as far as it is
-// written.
+// FuzzFloats checks that a number survives formatting, within the printed precision.
 func FuzzFloats(f *testing.F) {
 	for _, seed := range []string{"1", "-0", "1e5000", "1e-5000", ".5", "3.14159265358979323846", "1e", "+.e1", "0x1", "inf", "99999999999999999999"} {
 		f.Add(seed, "1")
@@ -54,8 +53,7 @@ func FuzzFloats(f *testing.F) {
 	})
 }
 
-// FuzzEntries applies entries that no leader made: each is taken, or refused
-// alike whatever batches it comes in (R38).
+// FuzzEntries applies arbitrary entries. The result must not depend on batching (R38).
 func FuzzEntries(f *testing.F) {
 	for _, c := range []command.Command{
 		{Kind: command.Put, Key: []byte("k"), Value: []byte("1"), Expiry: command.Expiry{Lifetime: command.For, Ms: 5}},

@@ -19,8 +19,8 @@ func (x *alone) hinted() (store ident.StoreID, term uint64) {
 	return ident.StoreID(q.Failure.Leader.GetStore()), q.Failure.Leader.GetTerm()
 }
 
-// A follower that has just voted knows the new term and not who leads in it.
-func TestAFormerLeaderIsNotNamedForTheTermOfItsSuccessor(t *testing.T) {
+// A follower that has just voted knows the new term, but not its leader.
+func TestLeaderHintNeverPairsOldLeaderWithNewTerm(t *testing.T) {
 	x := newAlone(t)
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
 	if store, term := x.hinted(); store != 3 || term != 6 {
@@ -86,8 +86,7 @@ func TestNoTransferToALaggingFollower(t *testing.T) {
 	}
 }
 
-// One that has all of the log, and does not hear its leader any more, would never
-// hear that it is to lead.
+// An up-to-date but unreachable follower would never receive the transfer request.
 func TestNoTransferToAnUnresponsiveFollower(t *testing.T) {
 	x := newAlone(t)
 	x.lead()

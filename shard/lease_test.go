@@ -102,7 +102,7 @@ func (x *alone) confirm(round []byte) {
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.c), Term: 6, Context: round})
 }
 
-func TestALeaseLastsFromTheSendingOfARound(t *testing.T) {
+func TestLeaseStartsWhenTheRoundIsSent(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	q, round := x.read()
@@ -148,7 +148,7 @@ func TestALeaseIsRenewedOnlyWhileReadsCome(t *testing.T) {
 	}
 }
 
-func TestALeaseEndsWithTheTransferOfItsLeadershipForGood(t *testing.T) {
+func TestLeaderTransferEndsTheLeasePermanently(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	_, round := x.read()
@@ -171,7 +171,7 @@ func TestALeaseEndsWithTheTransferOfItsLeadershipForGood(t *testing.T) {
 
 // The lease relies on a follower not voting. A late response to the follower's old vote
 // request carries a later term, which makes etcd-raft forget the leader.
-func TestAPromiseOutlivesTheNewsOfALaterTerm(t *testing.T) {
+func TestLeasePromiseSurvivesAHigherTerm(t *testing.T) {
 	x := newAlone(t)
 	asks := raftpb.Message{Type: raftpb.MsgVote, From: uint64(x.b), Term: 7, LogTerm: 9, Index: 20}
 	votes := func(m raftpb.Message) bool {
@@ -195,8 +195,8 @@ func TestAPromiseOutlivesTheNewsOfALaterTerm(t *testing.T) {
 	}
 }
 
-// Whom the leader asks to take over may be elected at once.
-func TestAPromiseDoesNotBindAgainstATransfer(t *testing.T) {
+// The transfer target may be elected at once.
+func TestLeasePromiseDoesNotBlockATransfer(t *testing.T) {
 	x := newAlone(t)
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.c), Term: 6, Commit: 10})
 	said := x.hear(raftpb.Message{

@@ -176,7 +176,7 @@ func TestAnEntryOfALaterVersionStopsTheMachine(t *testing.T) {
 	}
 }
 
-// What no replica can read has no effect on any, and the machine goes on.
+// Every replica skips an undecodable entry and continues.
 func TestADamagedEntryHasNoEffect(t *testing.T) {
 	m, _ := emptyMachine(t)
 	for i, data := range [][]byte{{0}, {command.Format}, {command.Format, 1, 1, 1, 3, 9}} {
@@ -190,7 +190,7 @@ func TestADamagedEntryHasNoEffect(t *testing.T) {
 	}
 }
 
-func TestAnOldClockDoesNotTurnTimeBack(t *testing.T) {
+func TestShardTimeNeverGoesBackwards(t *testing.T) {
 	m, _ := emptyMachine(t)
 	for i, now := range []uint64{500, 300} {
 		h := command.Header{Proposer: ident.PeerID(1), First: uint64(i + 1), Time: now}

@@ -81,9 +81,9 @@ const (
 	TooLarge // the value would exceed MaxValue
 	// SessionExpired: an earlier attempt may have been applied; this one was not.
 	SessionExpired
-	// BatchTooLarge: the batch would write more than MaxMade bytes of values.
+	// BatchTooLarge: the batch would write more than MaxOutput bytes of values.
 	BatchTooLarge
-	// EntryBudgetExceeded: earlier commands of the entry used up MaxMade. This one was not
+	// EntryBudgetExceeded: earlier commands of the entry used up MaxOutput. This one was not
 	// executed and may be retried.
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.

@@ -47,9 +47,9 @@ func (l loner) work() {
 	}
 }
 
-// While a group sleeps no tick passes. A leader that has raised a fence, and
-// must let some pass before it raises another, would never raise it.
-func TestALeaderThatHoldsAFenceBackStaysAwake(t *testing.T) {
+// A leader waits some ticks between raising two fences. A quiesced group does not tick, so it
+// would never raise the second.
+func TestLeaderWithAPendingFenceDoesNotQuiesce(t *testing.T) {
 	l := newLoner(t)
 	everybody := func(ident.StoreID) bool { return true }
 	l.RaiseFence(under(1, 1))

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-func TestRecordsSurviveTheirEncoding(t *testing.T) {
+func TestRecordsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := Record{
 			Value:   rapid.SliceOf(rapid.Byte()).Draw(t, "value"),
@@ -30,7 +30,7 @@ func TestRecordsSurviveTheirEncoding(t *testing.T) {
 	})
 }
 
-func TestStatesSurviveTheirEncoding(t *testing.T) {
+func TestStatesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		number := rapid.Uint64()
 		want := State{
@@ -50,7 +50,7 @@ func TestStatesSurviveTheirEncoding(t *testing.T) {
 	})
 }
 
-func TestConfigurationsSurviveTheirEncoding(t *testing.T) {
+func TestConfigurationsRoundTrip(t *testing.T) {
 	want := Configuration{Index: 300, Fence: Fence{Term: 1 << 40, Number: 7}, Departed: []ident.PeerID{9, 1 << 50}, ConfState: raftpb.ConfState{
 		Voters: []uint64{1, 2, 1 << 60}, Learners: []uint64{4}, VotersOutgoing: []uint64{1, 5}, AutoLeave: true,
 	}}
@@ -64,9 +64,8 @@ func TestConfigurationsSurviveTheirEncoding(t *testing.T) {
 	}
 }
 
-// A later version may write what this one cannot read. It must be told so, and
-// not take it for damage.
-func TestNewerFormatsAreRefusedByName(t *testing.T) {
+// Data from a later version must not be reported as corrupt.
+func TestNewerFormatsAreReportedAsNewer(t *testing.T) {
 	parsers := map[string]func([]byte) error{
 		"record":        func(b []byte) error { _, err := ParseRecord(b); return err },
 		"state":         func(b []byte) error { _, err := parseState(b); return err },
@@ -87,7 +86,7 @@ func TestNewerFormatsAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestAFoundedSpaceLoads(t *testing.T) {
+func TestBootstrappedSpaceLoads(t *testing.T) {
 	e, view := emptySpace(t)
 	defer view.Release()
 	if _, _, err := Load(view); err == nil {

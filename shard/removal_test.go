@@ -9,9 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A replica stood for the term that another won, got that leader's entries, and
-// leaves. The leader, which has not applied that yet, says that what it has
-// forgotten is committed.
+// A replica loses an election, receives the winner's entries and is removed. The leader has
+// not applied the removal yet, and commits entries that the replica has dropped.
 func TestARemovedReplicaClampsTheCommitIndex(t *testing.T) {
 	me, leader := ident.PeerID(name(1, 1)), name(2, 1)
 	before := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), leader}}}

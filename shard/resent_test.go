@@ -17,7 +17,7 @@ type told struct {
 // Random session commands are retried through two machines that batch, restart and install
 // each other's snapshots at different times. Both must match a model that applies each command
 // once.
-func TestEveryKindOfWriteIsAnsweredAsTheFirstTime(t *testing.T) {
+func TestRetriedWritesReturnTheirFirstResult(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limits := sessionLimits{
 			outcomes: rapid.IntRange(1, 40).Draw(t, "outcomes"), bytes: rapid.SampledFrom([]int{100, 400, 1 << 20}).Draw(t, "bytes"),

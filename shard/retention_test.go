@@ -28,7 +28,7 @@ func withLog(t *testing.T, entries, bytesEach int) *Replica {
 	return r
 }
 
-func TestALogShedsWhatIsSyncedAndNoMoreThanItIsAsked(t *testing.T) {
+func TestLogCompactsOnlySyncedEntriesAndOnlyAsRequested(t *testing.T) {
 	r := withLog(t, 20, 1000)
 	r.Applied(&Apply{}, raftlog.Position{Index: 15, Term: 1})
 	for _, step := range []struct {
@@ -49,7 +49,7 @@ func TestALogShedsWhatIsSyncedAndNoMoreThanItIsAsked(t *testing.T) {
 	}
 }
 
-func TestALogThatIsSmallEnoughShedsNothing(t *testing.T) {
+func TestSmallLogIsNotCompacted(t *testing.T) {
 	r := withLog(t, 20, 1000)
 	r.Applied(&Apply{}, raftlog.Position{Index: 21, Term: 1})
 	r.Durable(21)
@@ -58,9 +58,9 @@ func TestALogThatIsSmallEnoughShedsNothing(t *testing.T) {
 	}
 }
 
-// A log without room forgets what is applied before the replica is asked for work
-// again, and an election begins: raft looks through all that is not applied.
-func TestALogThatForgotWhatIsAppliedCanStandForElection(t *testing.T) {
+// A full log compacts its applied entries before the next Ready. An election then starts, and
+// Raft scans every entry that it considers unapplied.
+func TestReplicaCanCampaignAfterCompactingAppliedEntries(t *testing.T) {
 	r := withLog(t, 20, 100)
 	var out Outbox
 	r.Ready(&out)
@@ -80,9 +80,9 @@ func TestALogThatForgotWhatIsAppliedCanStandForElection(t *testing.T) {
 	}
 }
 
-// Raft hands out all committed entries at once. The applier may stop after any run, and raft
-// counts only what was applied.
-func TestWhatIsCommittedIsAppliedInRunsThatEndSoon(t *testing.T) {
+// Raft returns all committed entries at once. The applier may stop after any run, and Raft
+// counts only the applied entries.
+func TestCommittedEntriesAreAppliedInBoundedRuns(t *testing.T) {
 	const entries, each, runBytes = 10, 300, 1000
 	r := withLog(t, entries, each)
 	r.config.RunBytes = runBytes

@@ -16,12 +16,10 @@ type attempt struct {
 	sent    []*Proposal
 }
 
-// TestAWriteOfASessionTakesEffectOnce lets clients send increments again and
-// again, in any order and however late, through a machine with a tiny table that
-// is read back from its records now and then. No attempt takes effect twice,
-// every attempt that is known is answered as the first, and two machines that
-// commit and restart at different times do not part, nor what their spaces hold.
-func TestAWriteOfASessionTakesEffectOnce(t *testing.T) {
+// Clients retry increments in any order and with any delay, against a tiny session table that
+// is sometimes reloaded. No write takes effect twice, a known retry returns the first result,
+// and two machines that commit and restart at different times stay identical.
+func TestSessionWriteTakesEffectOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limits := sessionLimits{
 			outcomes: rapid.IntRange(1, 8).Draw(t, "outcomes"), bytes: rapid.SampledFrom([]int{40, 1 << 20}).Draw(t, "bytes"),

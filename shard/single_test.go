@@ -9,14 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A group of one comes back with an entry in its log that it had committed and
-// shown, and a hard state that does not know. etcd-raft would confirm a read at
-// the old commit index at once; it must wait for the first entry of the term.
-func TestAGroupOfOneReadsNothingBeforeItsTermBegan(t *testing.T) {
+// A single voter restarts with a committed, visible entry above its persisted commit index.
+// etcd-raft would confirm a read at the old index, so the read must wait.
+func TestSingleVoterReadsWaitForTheTermsFirstEntry(t *testing.T) {
 	id := ident.NewPeerID(1, 1, 1)
 	conf := Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(id)}}}
 	at := raftlog.Position{Index: 10, Term: 5}
-	log, err := raftlog.Restore(raftlog.Kept{
+	log, err := raftlog.Restore(raftlog.Persisted{
 		Shard: 1, Generation: 1, Peer: id, Base: at,
 		HardState: raftpb.HardState{Term: 5, Vote: uint64(id), Commit: 10},
 		Entries:   []raftpb.Entry{{Index: 11, Term: 5}},

@@ -9,10 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A follower has handed a change of the members to its applier when it gets a
-// later state. Raft has taken over the members of that state by the time the
-// change is applied, and must not be told of it.
-func TestAChangeThatIsAppliedDuringASwitchIsNotRafts(t *testing.T) {
+// A follower receives a snapshot while its applier holds a configuration change. Raft already
+// uses the snapshot's configuration and must not see the older change.
+func TestConfChangeAppliedDuringSnapshotInstallSkipsRaft(t *testing.T) {
 	me, other, third := ident.PeerID(name(1, 1)), name(2, 1), name(3, 1)
 	before := Configuration{Index: 1, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), other}}}
 	after := Configuration{Index: 3, ConfState: raftpb.ConfState{Voters: []uint64{uint64(me), other, third}}}

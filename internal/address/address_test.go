@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEachFormAcceptsOnlyWhatCanWork(t *testing.T) {
+func TestEachFormAcceptsOnlyUsableAddresses(t *testing.T) {
 	forms := map[string]Form{"listen": Listen, "dial": Dial, "grpc": GRPC, "router": Router, "etcd": Etcd, "members": Members}
 	for accepting, addrs := range map[string][]string{
 		"listen dial grpc router etcd": {"a:1", ":7510", "pd_1.example.:65535", "[::1]:1", "[fe80::1%eth0]:1", "a:https", "1.2.3.400.example:1", "http:80"},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEveryRuleThatACommentNamesIsExplained(t *testing.T) {
+func TestEveryRuleCitedInACommentIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/recovery.md")
 	if err != nil {
 		t.Fatal(err)
@@ -23,7 +23,7 @@ func TestEveryRuleThatACommentNamesIsExplained(t *testing.T) {
 	}
 }
 
-func TestRowsAndItemsOfThePageExplainTheirNumbers(t *testing.T) {
+func TestTableRowsAndListItemsDefineRuleNumbers(t *testing.T) {
 	known := Numbers("R9 in the text\n| R1 | says |\n| R16, R17 | says | R3 |\n| R18-R20 | x |\n| R29a | y |\n- P-4: z, not P-5\n")
 	for number, want := range map[string]bool{
 		"R1": true, "R16": true, "R17": true, "R18": true, "R19": true, "R20": true, "R29a": true, "P-4": true,
@@ -35,7 +35,7 @@ func TestRowsAndItemsOfThePageExplainTheirNumbers(t *testing.T) {
 	}
 }
 
-func TestAPlantedReferenceToNothingIsFound(t *testing.T) {
+func TestPlantedDanglingReferenceIsFound(t *testing.T) {
 	rule := References(map[string]bool{"R1": true, "P-4": true})
 	for comment, want := range map[string]int{"R1 and P-4": 0, "R2": 1, "S4": 1, "P-9 and R29a": 2} {
 		found := rule(plant(t, "pd/a_test.go", "package pd\n\n// F holds to "+comment+".\nfunc F() {}"))

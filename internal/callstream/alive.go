@@ -32,9 +32,9 @@ func probe(ctx context.Context, alive func(context.Context) error) error {
 	return alive(ctx)
 }
 
-// Mind checks the server's health while calls wait and nothing is received. It returns
+// WatchHealth checks the server's health while calls wait and nothing is received. It returns
 // ErrStill when a check fails, or the error of ctx.
-func Mind(ctx context.Context, alive func(context.Context) error, received *atomic.Bool, waits func() bool) error {
+func WatchHealth(ctx context.Context, alive func(context.Context) error, received *atomic.Bool, waits func() bool) error {
 	tick := time.NewTicker(probeAfter)
 	defer tick.Stop()
 	for {

@@ -80,9 +80,9 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	return n
 }
 
-// Land queues a response, which carries its call's ID, and never blocks. callBytes is the size
+// Respond queues a response, which carries its call's ID, and never blocks. callBytes is the size
 // that the call had when it was started.
-func (a *Answers) Land(callBytes int, response *kvpb.Response) {
+func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 	a.push(answer{response, 1, response.SizeVT()}, callBytes)
 }
 

@@ -27,9 +27,8 @@ func (silentServer) Stream(s grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 	return s.Context().Err()
 }
 
-// After a long outage the pauses between attempts are long. They end when the
-// connection is back, which gRPC finds out by itself.
-func TestAConnectionThatIsBackIsUsedAtOnce(t *testing.T) { synctest.Test(t, backAtOnce) }
+// The backoff is long after a long outage. It ends as soon as gRPC reconnects.
+func TestRestoredConnectionIsUsedAtOnce(t *testing.T) { synctest.Test(t, backAtOnce) }
 
 func backAtOnce(t *testing.T) {
 	var up atomic.Bool

@@ -68,7 +68,7 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	})
 	if s.config.Alive != nil {
 		waits := func() bool { return s.Inflight() > 0 }
-		others.Go(func() { cancel(Mind(ctx, s.config.Alive, &s.received, waits)) })
+		others.Go(func() { cancel(WatchHealth(ctx, s.config.Alive, &s.received, waits)) })
 	}
 	received, err = s.read(ctx, wire)
 	cancel(nil)

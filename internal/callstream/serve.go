@@ -22,12 +22,12 @@ type Serving struct {
 	// MaxInflight bounds the calls of one stream whose answers were not sent.
 	MaxInflight int
 	// Budget, if not nil, bounds unsent responses. Start acquires the Cost of each
-	// response before it calls Land; the stream releases it.
+	// response before it calls Respond; the stream releases it.
 	Budget *budget.Budget
 	Cost   func(*kvpb.Response) int
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
-	// Start begins a batch of calls without blocking. Each needs exactly one Land.
+	// Start begins a batch of calls without blocking. Each needs exactly one Respond.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
 }
 

@@ -15,7 +15,7 @@ type Stream struct {
 	ended  chan struct{} // closed when run returns
 	// wake tells the writer that the queue is not empty.
 	wake chan struct{}
-	// received is set by each message and cleared by Mind.
+	// received is set by each message and cleared by WatchHealth.
 	received atomic.Bool
 
 	mu sync.Mutex

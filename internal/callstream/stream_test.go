@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestAnswersFindTheirCalls(t *testing.T) {
+func TestResponsesAreMatchedToCalls(t *testing.T) {
 	far := newFar()
 	s := start(t, callstream.Config{Open: far.open})
 	first, second := send(t, s, "a"), send(t, s, "b")
@@ -69,8 +69,8 @@ func TestCallsShareMessages(t *testing.T) {
 	}
 }
 
-// What was in a message may have had its effect; what was still queued has not.
-func TestABrokenWireTellsSentFromUnsent(t *testing.T) {
+// A sent call may have taken effect; a queued call has not.
+func TestBrokenStreamDistinguishesSentFromUnsent(t *testing.T) {
 	far := newFar()
 	s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
 	wire := far.accept(t)
@@ -92,8 +92,7 @@ func TestABrokenWireTellsSentFromUnsent(t *testing.T) {
 	}
 }
 
-// After a loss nothing is taken until there is a connection again: the caller
-// may know a better place to ask.
+// Calls are refused while disconnected, so that the caller can try another server.
 func TestCallsFailFastUntilReconnected(t *testing.T) {
 	far := newFar()
 	far.refuse(errors.New("connection refused"))
@@ -198,7 +197,7 @@ func TestInflightIsBounded(t *testing.T) {
 	wire.receive(t, 2)
 }
 
-// While the wire takes nothing, calls that were given up do not pile up.
+// Abandoned calls do not accumulate while the stream is blocked.
 func TestAbandonedCallsAreFreed(t *testing.T) {
 	far := newFar()
 	s := start(t, callstream.Config{Open: far.open})
@@ -260,9 +259,9 @@ func TestGoAwayFailsOnlyUnsentCalls(t *testing.T) {
 	}
 }
 
-// Whatever happens on the wire, every call that was taken is settled exactly
-// once, and none that was unsent was ever seen on the other side.
-func TestEveryCallIsSettledOnce(t *testing.T) {
+// Under any stream failure, every accepted call completes exactly once, and the server never
+// sees a call that is reported as unsent.
+func TestEveryCallCompletesOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		far := newFar()
 		s, err := callstream.New(callstream.Config{

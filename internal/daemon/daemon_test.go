@@ -44,7 +44,7 @@ func TestThePidFileExistsWhileTheDaemonRuns(t *testing.T) {
 	}
 }
 
-func TestWhatRunReturnsIsTheResult(t *testing.T) {
+func TestDaemonReturnsTheResultOfRun(t *testing.T) {
 	broken := errors.New("broken")
 	if err := execute(t, func(context.Context) error { return broken }); !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
@@ -54,7 +54,7 @@ func TestWhatRunReturnsIsTheResult(t *testing.T) {
 	}
 }
 
-func TestADaemonUsesAsManyCoresAsItIsTold(t *testing.T) {
+func TestDaemonUsesTheConfiguredNumberOfCores(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	for _, want := range []int{before + 1, before} {

@@ -19,8 +19,8 @@ func TestASmallHeapGetsHeadroom(t *testing.T) {
 	}
 }
 
-// Collections go on adjusting: the finalizer lives through every one of them.
-func TestEachCollectionAdjusts(t *testing.T) {
+// The finalizer must be set again after every collection.
+func TestGCIsRetunedAfterEachCollection(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
 	startPacer(headroomBytes)

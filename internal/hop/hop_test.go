@@ -135,7 +135,7 @@ func echo(t testing.TB, s calls, key []byte) {
 	}
 }
 
-func TestMessagesOfAllSizesTravel(t *testing.T) {
+func TestMessagesOfAllSizesAreDelivered(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	s := open(t, t.Context(), r, insecure.NewCredentials())
 	large := 15 << 20
@@ -182,8 +182,8 @@ func TestTheFinalStatusReachesTheCaller(t *testing.T) {
 	}
 }
 
-// What a stream took is given back at its end, though its context goes on.
-func TestAnEndedStreamLeavesNothingBehind(t *testing.T) {
+// The stream's context stays alive, so the release cannot depend on it.
+func TestEndedStreamReleasesItsResources(t *testing.T) {
 	r := start(t, insecure.NewCredentials())
 	before := goleak.IgnoreCurrent()
 	s := open(t, t.Context(), r, insecure.NewCredentials())
@@ -409,7 +409,7 @@ func closedInTime(t *testing.T, said string) {
 	}
 }
 
-// Whatever a connection carries, others go on.
+// Arbitrary bytes on one connection do not affect the others.
 func FuzzConnection(f *testing.F) {
 	f.Add([]byte("\x03\x01\x01\x1e/miruvor.kv.v1.Shards/Serve\x05\x01\x02\x00"))
 	f.Add([]byte("\x03\x01\x01\x00"))

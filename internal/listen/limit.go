@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Crowd is a listener with a connection limit. It accepts a few more for a short time, so that
+// Limited is a listener with a connection limit. It accepts a few more for a short time, so that
 // the server can send them an error (see Surplus). These do not count against the limit.
 // Further connections are closed at once.
-type Crowd struct {
+type Limited struct {
 	net.Listener
 
 	max               int64
@@ -26,16 +26,16 @@ const (
 )
 
 // Limit bounds the connections of a listener.
-func Limit(l net.Listener, connections int) *Crowd {
-	return &Crowd{Listener: l, max: int64(connections)}
+func Limit(l net.Listener, connections int) *Limited {
+	return &Limited{Listener: l, max: int64(connections)}
 }
 
-// Open counts the open connections, TurnedAway all that exceeded the limit.
-func (c *Crowd) Open() int64       { return c.admitted.Load() + c.surplus.Load() }
-func (c *Crowd) TurnedAway() int64 { return c.rejected.Load() }
+// Open counts the open connections, Rejected all that exceeded the limit.
+func (c *Limited) Open() int64     { return c.admitted.Load() + c.surplus.Load() }
+func (c *Limited) Rejected() int64 { return c.rejected.Load() }
 
 // Accept returns the next connection. The caller must refuse a Surplus one.
-func (c *Crowd) Accept() (net.Conn, error) {
+func (c *Limited) Accept() (net.Conn, error) {
 	for {
 		nc, err := c.Listener.Accept()
 		if err != nil {
@@ -63,7 +63,7 @@ func tryIncrement(count *atomic.Int64, limit int64) bool {
 	return false
 }
 
-// countedConn is a connection of a Crowd.
+// countedConn is a connection of a Limited listener.
 type countedConn struct {
 	net.Conn
 

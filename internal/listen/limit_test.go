@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 )
 
-func TestOneConnectionTooManyIsKnown(t *testing.T) {
+func TestConnectionOverTheLimitIsMarkedSurplus(t *testing.T) {
 	l, err := listen.TCP("127.0.0.1:0", "addr")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	crowd := listen.Limit(l, 2)
+	limited := listen.Limit(l, 2)
 	accept := func() net.Conn {
 		t.Helper()
 		client, err := net.Dial("tcp", l.Addr().String())
@@ -22,7 +22,7 @@ func TestOneConnectionTooManyIsKnown(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { client.Close() })
-		server, err := crowd.Accept()
+		server, err := limited.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,14 +34,14 @@ func TestOneConnectionTooManyIsKnown(t *testing.T) {
 		t.Error("there is room for two")
 	}
 	third := accept()
-	if !listen.Surplus(third.RemoteAddr()) || crowd.Open() != 3 || crowd.TurnedAway() != 1 {
-		t.Errorf("the third of two: %v, %d open, %d turned away", third.RemoteAddr(), crowd.Open(), crowd.TurnedAway())
+	if !listen.Surplus(third.RemoteAddr()) || limited.Open() != 3 || limited.Rejected() != 1 {
+		t.Errorf("the third of two: %v, %d open, %d turned away", third.RemoteAddr(), limited.Open(), limited.Rejected())
 	}
 	// Surplus connections do not block a freed slot.
 	first.Close()
 	first.Close() // counts once
-	if listen.Surplus(accept().RemoteAddr()) || crowd.Open() != 3 {
-		t.Errorf("a place that was left is not taken: %d open", crowd.Open())
+	if listen.Surplus(accept().RemoteAddr()) || limited.Open() != 3 {
+		t.Errorf("a place that was left is not taken: %d open", limited.Open())
 	}
 	if !listen.Surplus(accept().RemoteAddr()) {
 		t.Error("a place was taken twice")
@@ -54,13 +54,13 @@ func TestSurplusConnectionsAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	crowd := listen.Limit(l, 1)
+	limited := listen.Limit(l, 1)
 	var clients, served []net.Conn
 	accepted := make(chan net.Conn, 1000)
 	go func() {
 		defer close(accepted)
 		for {
-			c, err := crowd.Accept()
+			c, err := limited.Accept()
 			if err != nil {
 				return
 			}
@@ -81,8 +81,8 @@ func TestSurplusConnectionsAreBounded(t *testing.T) {
 	for c := range accepted {
 		served = append(served, c)
 	}
-	if len(served) != 65 || crowd.TurnedAway() != 199 {
-		t.Errorf("%d of 200 were taken, %d turned away", len(served), crowd.TurnedAway())
+	if len(served) != 65 || limited.Rejected() != 199 {
+		t.Errorf("%d of 200 were taken, %d turned away", len(served), limited.Rejected())
 	}
 	for _, c := range append(clients, served...) {
 		c.Close()

@@ -31,9 +31,9 @@ func Check(addr, flag string) error {
 	return l.Close()
 }
 
-// Told checks the advertised address, or addr if there is none. It refuses a wildcard, with
+// CheckAdvertised checks the advertised address, or addr if there is none. It refuses a wildcard, with
 // which each peer would connect to itself.
-func Told(addr, advertised string) error {
+func CheckAdvertised(addr, advertised string) error {
 	own := advertised == ""
 	if own {
 		advertised = addr

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 )
 
-func TestATakenPortNamesPortHolderAndFlag(t *testing.T) {
+func TestPortInUseErrorNamesPortProcessAndFlag(t *testing.T) {
 	first, err := listen.TCP("127.0.0.1:0", "addr")
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestAWildcardCannotBeAdvertised(t *testing.T) {
 		{"10.0.0.1:7610", "0.0.0.0:7610", false},
 		{"0.0.0.0:7610", "store-1", false},
 	} {
-		if err := listen.Told(c.addr, c.told); (err == nil) != c.ok {
+		if err := listen.CheckAdvertised(c.addr, c.told); (err == nil) != c.ok {
 			t.Errorf("listening on %q and telling %q: %v", c.addr, c.told, err)
 		}
 	}

@@ -63,12 +63,12 @@ func (w *Write) Stamp() *kvpb.Session {
 // Restamp renews the header with a store's time. It is allowed only while all attempts have
 // been refused.
 func (w *Write) Restamp(nowMs uint64) {
-	w.session.Heed(nowMs)
+	w.session.SyncClock(nowMs)
 	w.stamped = nil
 }
 
-// Heed adopts a store's time for later writes.
-func (s *Session) Heed(nowMs uint64) { s.ahead.Store(int64(nowMs) - time.Now().UnixMilli()) }
+// SyncClock adopts a store's time for later writes.
+func (s *Session) SyncClock(nowMs uint64) { s.ahead.Store(int64(nowMs) - time.Now().UnixMilli()) }
 
 // End declares that the write will not be retried.
 func (w *Write) End() {

@@ -2,7 +2,7 @@ package spare
 
 import "testing"
 
-func TestABurstGivesItsMemoryBack(t *testing.T) {
+func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 	for _, c := range []struct {
 		used, capacity int
 		kept           bool

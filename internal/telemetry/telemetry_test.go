@@ -92,7 +92,7 @@ func TestCloseFreesThePortEvenIfNothingWasServed(t *testing.T) {
 	l.Close()
 }
 
-func TestATakenPortIsNamed(t *testing.T) {
+func TestPortInUseIsReported(t *testing.T) {
 	s := serve(t, telemetry.Options{})
 	_, err := telemetry.Listen(s.server.Addr(), telemetry.Options{})
 	if err == nil || !strings.Contains(err.Error(), s.server.Addr()) || !strings.Contains(err.Error(), "--metrics-addr") {
@@ -113,7 +113,7 @@ func TestLoggerKeepsLevelAndFormat(t *testing.T) {
 	}
 }
 
-func TestLoggerRefusesWhatItDoesNotKnow(t *testing.T) {
+func TestLoggerRefusesUnknownSettings(t *testing.T) {
 	for _, c := range [][2]string{{"loud", "text"}, {"info", "xml"}} {
 		if _, err := telemetry.NewLogger(io.Discard, c[0], c[1]); err == nil || !strings.Contains(err.Error(), "choose") {
 			t.Errorf("level %q, format %q: %v", c[0], c[1], err)

@@ -36,14 +36,14 @@ func TestEmptyFilesMeanNoEncryption(t *testing.T) {
 	}
 }
 
-func TestBothSidesOfOneAuthorityShakeHands(t *testing.T) {
+func TestHandshakeSucceedsWithASharedCA(t *testing.T) {
 	ours := newAuthority(t)
 	if err := shake(t, ours.files, ours.files); err != nil {
 		t.Errorf("one authority: %v", err)
 	}
 }
 
-func TestAServerWithAnAuthorityWantsTheClientsCertificate(t *testing.T) {
+func TestServerWithACARequiresAClientCertificate(t *testing.T) {
 	ours := newAuthority(t)
 	nameless := tlsconfig.Files{CA: ours.files.CA}
 	if err := shake(t, ours.files, nameless); err == nil {
@@ -56,7 +56,7 @@ func TestAServerWithAnAuthorityWantsTheClientsCertificate(t *testing.T) {
 	}
 }
 
-func TestAForeignAuthorityIsRefused(t *testing.T) {
+func TestUntrustedCAIsRefused(t *testing.T) {
 	ours, foreign := newAuthority(t), newAuthority(t)
 	if err := shake(t, ours.files, foreign.files); err == nil {
 		t.Error("hands were shaken across authorities")

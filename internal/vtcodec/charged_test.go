@@ -41,7 +41,7 @@ func TestFreeingTheBufferReleasesTheCharge(t *testing.T) {
 }
 
 // The queued buffer must not keep the message alive.
-func TestAChargedMessageIsGarbageOnceItIsWritten(t *testing.T) {
+func TestChargedMessageIsCollectableOnceEncoded(t *testing.T) {
 	var b budget.Budget
 	value := make([]byte, 1<<20)
 	gone := weak.Make(&value[0])

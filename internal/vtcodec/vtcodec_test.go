@@ -14,9 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Both ways of writing a message give bytes that the other reads: a router
-// that uses this codec talks to any gRPC client.
-func TestSpeaksWithTheStandardCodec(t *testing.T) {
+// Each codec decodes the other's output, so a router works with any gRPC client.
+func TestInteroperatesWithTheStandardCodec(t *testing.T) {
 	standard, ours := encoding.GetCodecV2("proto"), vtcodec.New()
 	rapid.Check(t, func(t *rapid.T) {
 		sent := &kvpb.Requests{}
@@ -37,8 +36,8 @@ func TestSpeaksWithTheStandardCodec(t *testing.T) {
 	})
 }
 
-// A message without generated code, such as a health check, passes as well.
-func TestOtherMessagesPass(t *testing.T) {
+// A health check is one such message.
+func TestMessagesWithoutGeneratedCodeRoundTrip(t *testing.T) {
 	sent, got := &healthpb.HealthCheckRequest{Service: "kv"}, &healthpb.HealthCheckRequest{}
 	data, err := vtcodec.New().Marshal(sent)
 	if err != nil {

@@ -15,9 +15,8 @@ import (
 
 var kills = flag.Int("rocks.kills", 20, "how often the writer is killed in TestKilledWriter")
 
-// A writer is killed at any moment, again and again. Each time the store holds
-// exactly the batches it was told are committed, or one more; and a serial that
-// was given once is never given again.
+// A writer is killed repeatedly at random times. The store must hold exactly the acknowledged
+// batches, or one more, and never reuse a serial.
 func TestKilledWriter(t *testing.T) {
 	dir := t.TempDir()
 	committed, newest := 0, 0
@@ -71,9 +70,8 @@ func survived(t *testing.T, dir string, committed int) int {
 	return n
 }
 
-// RocksDB opens a store whose log was damaged as if nothing had happened, and
-// drops all that was written after. The sequence number tells.
-func TestDamagedLogShowsInTheSequence(t *testing.T) {
+// RocksDB opens a damaged WAL without an error and drops all writes after the damage.
+func TestSequenceNumberRevealsADamagedWAL(t *testing.T) {
 	dir := t.TempDir()
 	e := open(t, rocks.Config{Dir: dir})
 	for range 500 {

@@ -167,7 +167,7 @@ func TestTheSequenceNumberOfAnImportIsNoGap(t *testing.T) {
 	expectPrefix(t, dir, records, false)
 }
 
-func TestALossInALogThatAFlushSyncedIsReported(t *testing.T) {
+func TestLossInAWALSyncedByAFlushIsReported(t *testing.T) {
 	const smallRecord = 7 + 12 + 1 + 1 + 5 + 1 + 1
 	t.Run("short", func(t *testing.T) {
 		dir := t.TempDir()

@@ -6,9 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A writer and a reader meet on one key. What the reader has read is hot only if no
-// write was under way, and none has begun, since it looked.
-func TestWhatMayBeOlderThanAWriteIsNotHot(t *testing.T) {
+// A value is cached only if no write to its key overlapped the read.
+func TestReadRacingWithAWriteIsNotCached(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		hot   bool
@@ -40,8 +39,8 @@ func TestWhatMayBeOlderThanAWriteIsNotHot(t *testing.T) {
 	}
 }
 
-// Whatever the cache can hold is hot once it has been read.
-func TestValuesOfUpTo64KiBAreHot(t *testing.T) {
+// One read caches any value that fits.
+func TestValuesOfUpTo64KiBAreCached(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir()})
 	defer closed(t, e)
 	key, value := []byte("k"), make([]byte, 63<<10)

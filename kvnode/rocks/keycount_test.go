@@ -57,7 +57,7 @@ func TestKeysAreCountedAfterAnImportAndARestart(t *testing.T) {
 	wantKeys(t, f, before, 0)
 }
 
-func TestACensusRespectsWritesDuringAStep(t *testing.T) {
+func TestKeyCountIncludesWritesDuringAStep(t *testing.T) {
 	e, f := withSpace(t)
 	putKeys(t, f, between(0, 20))
 	e.beginCensus()
@@ -69,7 +69,7 @@ func TestACensusRespectsWritesDuringAStep(t *testing.T) {
 	wantKeys(t, f, 15, 0)
 }
 
-func TestUpkeepLeavesADamagedRangeAlone(t *testing.T) {
+func TestUpkeepSkipsADamagedRange(t *testing.T) {
 	f := damagedAt(t, keysPerTable)
 	deleteKeys(t, f, between(-5*longRun, 0))
 	runUpkeep(f.engine)

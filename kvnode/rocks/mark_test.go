@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// RocksDB opens without a word when its log lost what was synced; the mark
-// beside it tells, until the next sync.
-func TestWhatWasSyncedAndIsGoneIsNoticed(t *testing.T) {
+// RocksDB opens without an error when its WAL lost synced writes. The sync mark reveals the
+// loss until the next sync.
+func TestLossOfSyncedWritesIsDetected(t *testing.T) {
 	dir := t.TempDir()
 	e := open(t, small(dir))
 	for i := range 100 {

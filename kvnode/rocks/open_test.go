@@ -46,7 +46,7 @@ func TestASecondOpenInTheProcessFails(t *testing.T) {
 	put(t, e, engine.Local, "still", "writable")
 }
 
-func TestDamageIsNamed(t *testing.T) {
+func TestDamageIsReported(t *testing.T) {
 	for name, damage := range map[string]func(dir string) error{
 		"no CURRENT": func(dir string) error { return os.Remove(filepath.Join(dir, "CURRENT")) },
 		"CURRENT names nothing": func(dir string) error {

@@ -44,9 +44,9 @@ func TestCreateTakesASpareAndMakesOneWhenThereIsNone(t *testing.T) {
 	}
 }
 
-// In the first format a space had the number of its family, and only the newest
-// family said which numbers had been given.
-func TestAStoreOfTheFirstFormatIsTakenOver(t *testing.T) {
+// In the first format a space had its family's number, and only the newest family showed which
+// numbers were used.
+func TestFirstFormatStoreIsMigrated(t *testing.T) {
 	c := Config{Dir: t.TempDir(), SpareFamilies: 2}
 	e := opened(t, c)
 	number := e.spares[0].number
@@ -84,9 +84,9 @@ func TestNoSparesBeyondTheLimit(t *testing.T) {
 	}
 }
 
-// The mark of a space lies in the log until a flush. If damage takes it, and
-// the keys survive in a table file, the space must not be given away again.
-func TestAFamilyWithKeysIsTakenEvenWithoutAMark(t *testing.T) {
+// Until a flush, a space's mark is only in the WAL. If it is lost while keys survive in a
+// table file, the space must not be reused.
+func TestFamilyWithKeysIsInUseEvenWithoutAMark(t *testing.T) {
 	c := Config{Dir: t.TempDir(), SpareFamilies: 2}
 	e := opened(t, c)
 	s := created(t, e)
@@ -111,9 +111,8 @@ func TestAFamilyWithKeysIsTakenEvenWithoutAMark(t *testing.T) {
 	}
 }
 
-// A crash between the drop of a family and the forgetting of its mark leaves a
-// mark without a family.
-func TestMarksWithoutFamiliesAreForgotten(t *testing.T) {
+// A crash between dropping a family and deleting its mark orphans the mark.
+func TestOrphanedMarksAreRemoved(t *testing.T) {
 	c := Config{Dir: t.TempDir()}
 	e := opened(t, c)
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(4711), nil); err != nil {
@@ -167,7 +166,7 @@ func TestMissingRecordsAreDamage(t *testing.T) {
 	}
 }
 
-func TestAFaultEndsWriting(t *testing.T) {
+func TestWritesFailAfterAFault(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir()})
 	defer closed(t, e)
 	fault := e.fail("commit", errors.New("IO error: No space left on device: 000004.log"))

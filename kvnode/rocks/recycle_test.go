@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Whether the store is closed in between or not, dropped spaces are gone at once.
-// Their families hold other spaces later, and nothing of those before.
-func TestDroppedSpacesAreGoneAndTheirFamiliesAreUsedAgain(t *testing.T) {
+// A dropped space disappears at once, with or without a restart. Its family is reused and
+// contains none of the old keys.
+func TestFamiliesOfDroppedSpacesAreReusedEmpty(t *testing.T) {
 	c := Config{Dir: t.TempDir(), SpareFamilies: 3}
 	e := opened(t, c)
 	first, second, kept := created(t, e), created(t, e), created(t, e)
@@ -66,8 +66,8 @@ func TestDroppedSpacesAreGoneAndTheirFamiliesAreUsedAgain(t *testing.T) {
 	}
 }
 
-// Nothing that is left of a space tells its number, and still no other gets it.
-func TestTheNumberOfASpaceIsNeverGivenAgain(t *testing.T) {
+// A number stays used even when no trace of its space remains.
+func TestSpaceNumbersAreNeverReused(t *testing.T) {
 	c := Config{Dir: t.TempDir(), SpareFamilies: 1}
 	e := opened(t, c)
 	newest := engine.Local
@@ -87,7 +87,7 @@ func TestTheNumberOfASpaceIsNeverGivenAgain(t *testing.T) {
 }
 
 // A view stays readable after its space is dropped.
-func TestAFamilyThatIsReadIsNotEmptied(t *testing.T) {
+func TestFamilyWithAnOpenViewIsNotEmptied(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1})
 	defer closed(t, e)
 	s := created(t, e)
@@ -109,7 +109,7 @@ func TestAFamilyThatIsReadIsNotEmptied(t *testing.T) {
 	}
 }
 
-func TestAnOpenStoreEmptiesWhatWasDropped(t *testing.T) {
+func TestDroppedSpacesAreEmptiedInTheBackground(t *testing.T) {
 	e, err := Open(Config{Dir: t.TempDir(), SpareFamilies: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -155,9 +155,9 @@ func TestSparesAreRefilledBeforeFamiliesAreRemoved(t *testing.T) {
 	}
 }
 
-// To empty a family takes seconds while RocksDB has much to do. No caller that creates or
-// drops a space may wait for that: appliers do, and with them all of their shards.
-func TestSpacesComeAndGoWhileAFamilyIsEmptied(t *testing.T) {
+// Emptying a family takes seconds under load. Appliers create and drop spaces, so blocking
+// them would stall all their shards.
+func TestEmptyingAFamilyDoesNotBlockCreateOrDrop(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 3})
 	defer closed(t, e)
 	large, other := created(t, e), created(t, e)
@@ -195,9 +195,8 @@ func TestSpacesComeAndGoWhileAFamilyIsEmptied(t *testing.T) {
 	}
 }
 
-// While RocksDB holds a write back, who wants to remove a family waits for it, and
-// later callers wait for both. A store asks at every tick whether it is held
-// back, and must not miss any.
+// During a write stall, removing a family blocks, and later callers queue behind it. The store
+// calls Stalled on every tick and must not miss one.
 func TestStalledDoesNotBlock(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1})
 	defer closed(t, e)

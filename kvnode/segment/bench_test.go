@@ -56,9 +56,9 @@ func BenchmarkRecover(b *testing.B) {
 	s.start()
 	b.SetBytes(64 << 20)
 	for b.Loop() {
-		found, err := s.dir.Recover(s.vouch)
+		found, err := s.dir.Recover(s.manifest)
 		s.ok(err)
-		if len(found.Kept) != 1 {
+		if len(found.Persisted) != 1 {
 			b.Fatal("lost")
 		}
 	}

@@ -47,7 +47,7 @@ func (e *encoder) decoded(r *record) {
 	e.record(r.kind, &f, position, hs, r.entries)
 }
 
-func TestARecordIsReadAsItWasWritten(t *testing.T) {
+func TestRecordRoundTrips(t *testing.T) {
 	const seed = 12345
 	again := encoder{seed: seed}
 	written := sampleRecords(seed)
@@ -126,9 +126,9 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-func TestTheStoresRecordIsReadAsItWasWritten(t *testing.T) {
+func TestManifestRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		v := Vouch{Boot: ident.Boot(rapid.Uint64Range(1, ident.MaxBoot).Draw(t, "boot"))}
+		v := Manifest{Boot: ident.Boot(rapid.Uint64Range(1, ident.MaxBoot).Draw(t, "boot"))}
 		for range rapid.IntRange(1, 5).Draw(t, "sequences") {
 			var s Span
 			if rapid.Bool().Draw(t, "some") {
@@ -140,21 +140,21 @@ func TestTheStoresRecordIsReadAsItWasWritten(t *testing.T) {
 			v.Sequences = append(v.Sequences, s)
 		}
 		b := v.Append(nil)
-		got, err := DecodeVouch(b)
+		got, err := DecodeManifest(b)
 		if err != nil || !reflect.DeepEqual(got, v) {
 			t.Fatalf("%+v came back as %+v, %v", v, got, err)
 		}
 		cut := rapid.IntRange(1, len(b)-1).Draw(t, "cut")
-		if got, err := DecodeVouch(b[:cut]); err == nil {
+		if got, err := DecodeManifest(b[:cut]); err == nil {
 			t.Fatalf("cut after %d bytes it reads %+v", cut, got)
 		}
 		b[0]++
-		if _, err := DecodeVouch(b); !errors.Is(err, ErrNewerFormat) {
+		if _, err := DecodeManifest(b); !errors.Is(err, ErrNewerFormat) {
 			t.Fatalf("a newer format: %v", err)
 		}
 	})
-	for _, b := range [][]byte{nil, Vouch{}.Append(nil)} {
-		if v, err := DecodeVouch(b); err != nil || !v.None() {
+	for _, b := range [][]byte{nil, Manifest{}.Append(nil)} {
+		if v, err := DecodeManifest(b); err != nil || !v.None() {
 			t.Fatalf("%x names %+v, %v", b, v, err)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // killedStore returns a store that was killed with two replicas in several
 // files, and what it had written.
-func killedStore(t *testing.T) (*store, map[ident.PeerID]raftlog.Kept) {
+func killedStore(t *testing.T) (*store, map[ident.PeerID]raftlog.Persisted) {
 	t.Helper()
 	s := newStore(t, 4<<10, 256<<10)
 	logs := []*raftlog.Log{newLog(1), newLog(2)}
@@ -31,10 +31,10 @@ func killedStore(t *testing.T) (*store, map[ident.PeerID]raftlog.Kept) {
 		t.Fatalf("this was to be written to three files: %v", s.files())
 	}
 	s.kill()
-	want := map[ident.PeerID]raftlog.Kept{}
+	want := map[ident.PeerID]raftlog.Persisted{}
 	for i, log := range logs {
 		f := log.Image()
-		want[f.Peer] = raftlog.Kept{
+		want[f.Peer] = raftlog.Persisted{
 			Shard: ident.ShardID(i + 1), Generation: 1, Peer: f.Peer,
 			Base: f.Base, HardState: f.HardState, Entries: f.Entries,
 		}
@@ -48,11 +48,11 @@ func (s *store) look() (*Recovery, error) {
 	s.t.Helper()
 	s.start()
 	defer s.kill()
-	return s.dir.Recover(s.vouch)
+	return s.dir.Recover(s.manifest)
 }
 
 // expectWhole fails unless all of it is recovered.
-func (s *store) expectWhole(want map[ident.PeerID]raftlog.Kept) {
+func (s *store) expectWhole(want map[ident.PeerID]raftlog.Persisted) {
 	s.t.Helper()
 	found, err := s.look()
 	s.ok(err)
@@ -61,16 +61,16 @@ func (s *store) expectWhole(want map[ident.PeerID]raftlog.Kept) {
 	}
 }
 
-func unlike(found *Recovery, want map[ident.PeerID]raftlog.Kept) string {
+func unlike(found *Recovery, want map[ident.PeerID]raftlog.Persisted) string {
 	if len(found.Void) > 0 {
 		return "void: " + found.Void[0].Error()
 	}
 	for p, k := range want {
-		if d := differs(found.Kept[p], k); d != "" {
+		if d := differs(found.Persisted[p], k); d != "" {
 			return p.String() + ": " + d
 		}
 	}
-	if len(found.Kept) != len(want) {
+	if len(found.Persisted) != len(want) {
 		return "more was found than was written"
 	}
 	return ""
@@ -81,7 +81,7 @@ func (s *store) expectVoid(reason string) {
 	s.t.Helper()
 	found, err := s.look()
 	s.ok(err)
-	if len(found.Kept) > 0 || found.Void[0] == nil {
+	if len(found.Persisted) > 0 || found.Void[0] == nil {
 		s.t.Fatalf("damaged files were taken for whole: %+v", found)
 	}
 	if !strings.Contains(found.Void[0].Error(), reason) {
@@ -89,7 +89,7 @@ func (s *store) expectVoid(reason string) {
 	}
 }
 
-func TestAMissingFileVoidsTheSequence(t *testing.T) {
+func TestMissingFileInvalidatesTheSequence(t *testing.T) {
 	s, want := killedStore(t)
 	for _, path := range s.files() {
 		s.ok(os.Rename(path, path+".away"))
@@ -99,7 +99,7 @@ func TestAMissingFileVoidsTheSequence(t *testing.T) {
 	s.expectWhole(want)
 }
 
-func TestACutFileVoidsTheSequence(t *testing.T) {
+func TestTruncatedFileInvalidatesTheSequence(t *testing.T) {
 	for at := range 2 {
 		for _, size := range []int64{0, 100, headerBytes, headerBytes + 5, headerBytes + 1000} {
 			s, _ := killedStore(t)
@@ -109,8 +109,8 @@ func TestACutFileVoidsTheSequence(t *testing.T) {
 	}
 }
 
-// Every byte of every file, once all its bits and once one of them.
-func TestAFlippedByteIsNeverTakenForWhole(t *testing.T) {
+// Each byte of each file is corrupted twice: in all bits, and in one bit.
+func TestFlippedByteIsDetected(t *testing.T) {
 	s, want := killedStore(t)
 	s.start()
 	for _, path := range s.files() {
@@ -122,10 +122,10 @@ func TestAFlippedByteIsNeverTakenForWhole(t *testing.T) {
 				at >= headerBytes && at < headerBytes+length
 			for _, mask := range []byte{0xff, 1 << (at % 8)} {
 				overwrite(t, path, at, content[at]^mask)
-				found, err := s.dir.Recover(s.vouch)
+				found, err := s.dir.Recover(s.manifest)
 				s.ok(err)
 				switch d := unlike(found, want); {
-				case counts && (len(found.Kept) > 0 || found.Void[0] == nil):
+				case counts && (len(found.Persisted) > 0 || found.Void[0] == nil):
 					t.Fatalf("%s: byte %d was flipped, and the log taken for whole", filepath.Base(path), at)
 				case !counts && d != "":
 					t.Fatalf("%s: byte %d means nothing, and yet %s", filepath.Base(path), at, d)
@@ -158,7 +158,7 @@ func TestBytesBeyondThePublishedLengthAreATornTail(t *testing.T) {
 	s.expectWhole(want)
 }
 
-func TestFilesOfAnotherOwnerDoNotCount(t *testing.T) {
+func TestFilesOfAnotherOwnerAreRejected(t *testing.T) {
 	for _, c := range []struct {
 		reason string
 		become func(*Owner)
@@ -174,7 +174,7 @@ func TestFilesOfAnotherOwnerDoNotCount(t *testing.T) {
 	}
 }
 
-func TestACopyOfTheDirectoryDoesNotCount(t *testing.T) {
+func TestCopiedDirectoryIsRejected(t *testing.T) {
 	s, _ := killedStore(t)
 	for _, path := range s.files() {
 		copyOver(t, path)
@@ -182,8 +182,8 @@ func TestACopyOfTheDirectoryDoesNotCount(t *testing.T) {
 	s.expectVoid("it is a copy")
 }
 
-// An older copy written over the files themselves: the inodes are right.
-func TestAnOlderCopyDoesNotCount(t *testing.T) {
+// An older copy overwrites the files in place, so the inodes still match.
+func TestOlderCopyIsRejected(t *testing.T) {
 	s := newStore(t, 4<<10, 256<<10)
 	log, next := newLog(1), uint64(11)
 	s.write(log.Image())
@@ -215,9 +215,9 @@ func TestAnOlderCopyDoesNotCount(t *testing.T) {
 	}
 }
 
-// One file of several is older than the rest. The record does not know how the
-// file was left, because it has not changed since: the next file does.
-func TestAnOlderCopyOfOneFileDoesNotCount(t *testing.T) {
+// One file is older than the rest. The manifest lacks its final length, but the next file
+// records it.
+func TestOlderCopyOfOneFileIsRejected(t *testing.T) {
 	s := newStore(t, 8<<10, 256<<10)
 	log, next := newLog(1), uint64(11)
 	s.write(log.Image())
@@ -264,13 +264,13 @@ func restore(t *testing.T, contents map[string][]byte) {
 	}
 }
 
-func TestARecordOlderThanTheFilesVoidsTheSequence(t *testing.T) {
+func TestStaleManifestInvalidatesTheSequence(t *testing.T) {
 	s, _ := killedStore(t)
-	s.vouch.Sequences[0] = Span{Oldest: 1, Newest: 1, Reached: Mark{1, 0}}
+	s.manifest.Sequences[0] = Span{Oldest: 1, Newest: 1, Reached: Mark{1, 0}}
 	s.expectVoid("the record is older than the files")
 }
 
-func TestAFileUnderAnotherNameVoidsTheSequence(t *testing.T) {
+func TestRenamedFileInvalidatesTheSequence(t *testing.T) {
 	s, _ := killedStore(t)
 	files := s.files()
 	s.ok(os.Rename(files[0], files[0]+".x"))
@@ -279,8 +279,8 @@ func TestAFileUnderAnotherNameVoidsTheSequence(t *testing.T) {
 	s.expectVoid("under another name")
 }
 
-// The records of one file behind the header of another, published and all.
-func TestRecordsCountOnlyInTheirOwnFile(t *testing.T) {
+// The records of one file are published under the header of another.
+func TestRecordsAreValidOnlyInTheirOwnFile(t *testing.T) {
 	s, _ := killedStore(t)
 	files := s.files()
 	one, err := os.ReadFile(files[0])
@@ -294,12 +294,12 @@ func TestRecordsCountOnlyInTheirOwnFile(t *testing.T) {
 	s.expectVoid("does not match its checksum")
 }
 
-func TestTheFilesOfAnEarlierLifeDoNotCount(t *testing.T) {
+func TestFilesOfAnEarlierBootAreRejected(t *testing.T) {
 	s, _ := killedStore(t)
-	earlier := s.vouch
+	earlier := s.manifest
 	found, err := s.look()
 	s.ok(err)
-	kept := found.Kept
+	kept := found.Persisted
 
 	// A start that dies before the record is synced: the earlier files count.
 	s.start()
@@ -314,25 +314,25 @@ func TestTheFilesOfAnEarlierLifeDoNotCount(t *testing.T) {
 	s.begin(kept)
 	s.kill()
 	s.expectWhole(kept)
-	s.vouch = Vouch{}
+	s.manifest = Manifest{}
 	found, err = s.look()
 	s.ok(err)
-	if len(found.Kept)+len(found.Lost)+len(found.Void) > 0 {
+	if len(found.Persisted)+len(found.Lost)+len(found.Void) > 0 {
 		t.Fatalf("the record names nothing, and this was found: %+v", found)
 	}
-	s.vouch = earlier
+	s.manifest = earlier
 	s.expectVoid("it is missing")
 }
 
 func TestABootThatWentBackwardsIsRefused(t *testing.T) {
 	s, _ := killedStore(t)
-	s.vouch.Boot = s.options.Boot + 5
+	s.manifest.Boot = s.options.Boot + 5
 	if _, err := s.look(); err == nil || !strings.Contains(err.Error(), "restored from a copy") {
 		t.Fatalf("the record is of a later boot than this one: %v", err)
 	}
 }
 
-func TestANewerFormatIsRefusedByName(t *testing.T) {
+func TestNewerFormatIsReportedAsNewer(t *testing.T) {
 	s, _ := killedStore(t)
 	page, err := os.ReadFile(s.files()[0])
 	s.ok(err)

@@ -14,7 +14,7 @@
 // Only the first page is mapped: on a full tmpfs a write returns ENOSPC, but a mapping raises
 // SIGBUS.
 //
-// A file is valid only while the manifest (Vouch, stored in RocksDB) lists it. It is listed
+// A file is valid only while the Manifest (stored in RocksDB) lists it. It is listed
 // before its first record is written, and delisted before it is unlinked. So a crash can leave
 // an unlisted file, empty or obsolete, but a listed file that is missing means damage. Damage
 // to any file invalidates its whole sequence.
@@ -22,21 +22,21 @@
 // # A start, in order
 //
 //	dir := Open(options)              locks the directory, checks its size
-//	recovery := dir.Recover(vouch)    the logs of the previous boot
+//	recovery := dir.Recover(manifest) the logs of the previous boot
 //	writer := dir.Begin(i, images)    for each worker, into new files
-//	                                  sync Vouch{boot, spans of the writers}
-//	writer.Vouched(span)              from here on messages may leave
-//	dir.Sweep(vouch)                  the old files go
+//	                                  sync Manifest{boot, spans of the writers}
+//	writer.ConfirmSpan(span)          from here on messages may leave
+//	dir.Sweep(manifest)               the old files go
 //
 // # A worker's turn
 //
 //	writer.Write(frames)              ErrFull: nothing written, answer BUSY
 //	                                  the messages of the turn leave
 //	writer.Compacted(peer, index)     for each log that forgot entries
-//	span, changed := writer.Tend()    changed: update the manifest
+//	writer.PrepareRotation()          if the span changed, update the manifest
 //	writer.Pinning()                  replicas that pin the oldest file
 //
-// Once the manifest has the span that Tend returned, call writer.Vouched(span).
+// Once the manifest has the span that PrepareRotation returned, call writer.ConfirmSpan(span).
 //
 // # On a disk
 //

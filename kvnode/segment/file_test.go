@@ -22,14 +22,14 @@ func unbackedPage(s *store, dir string) []byte {
 	return page
 }
 
-func TestAHeaderThatCannotBeWrittenLosesNothing(t *testing.T) {
+func TestFailedHeaderWriteLosesNothing(t *testing.T) {
 	for _, disk := range []bool{false, true} {
 		s := newStore(t, 64<<10, 1<<20)
 		s.kill()
 		s.options.Disk, s.options.Path = disk, filepath.Join(t.TempDir(), "log")
 		s.start()
 		log := newLog(1)
-		s.begin(map[ident.PeerID]raftlog.Kept{peer(1): {
+		s.begin(map[ident.PeerID]raftlog.Persisted{peer(1): {
 			Shard: 1, Generation: 1, Peer: peer(1), Base: log.Base(), HardState: log.HardState(),
 		}})
 		frames := []raftlog.Frame{log.Append(hardState(term1, 0, log.Base().Index), entries(log.Base().Index+1, 1, term1, 100))}
@@ -50,9 +50,9 @@ func TestAHeaderThatCannotBeWrittenLosesNothing(t *testing.T) {
 
 		s.kill()
 		s.start()
-		found, err := s.dir.Recover(s.vouch)
+		found, err := s.dir.Recover(s.manifest)
 		s.ok(err)
-		if got := len(found.Kept[peer(1)].Entries); got != 1 {
+		if got := len(found.Persisted[peer(1)].Entries); got != 1 {
 			t.Errorf("disk=%v: recovered %d entries, want 1; lost: %v", disk, got, found.Lost)
 		}
 	}

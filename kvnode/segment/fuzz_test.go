@@ -43,12 +43,12 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// FuzzVouch feeds records of files that no store wrote.
-func FuzzVouch(f *testing.F) {
-	f.Add(Vouch{Boot: 7, Sequences: []Span{{}, {Oldest: 1, Newest: 3, Reached: Mark{Number: 2, Length: 70_000}}}}.Append(nil))
-	f.Add([]byte{vouchFormat, 1, 0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1, 1, 1})
+// FuzzManifest decodes arbitrary manifests.
+func FuzzManifest(f *testing.F) {
+	f.Add(Manifest{Boot: 7, Sequences: []Span{{}, {Oldest: 1, Newest: 3, Reached: Mark{Number: 2, Length: 70_000}}}}.Append(nil))
+	f.Add([]byte{manifestFormat, 1, 0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1, 1, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := DecodeVouch(b)
+		v, err := DecodeManifest(b)
 		if err != nil || v.None() {
 			return
 		}
@@ -60,7 +60,7 @@ func FuzzVouch(f *testing.F) {
 				t.Fatalf("sequence %d: %+v", i, s)
 			}
 		}
-		if again, err := DecodeVouch(v.Append(nil)); err != nil || !reflect.DeepEqual(again, v) {
+		if again, err := DecodeManifest(v.Append(nil)); err != nil || !reflect.DeepEqual(again, v) {
 			t.Fatalf("%+v came back as %+v, %v", v, again, err)
 		}
 	})

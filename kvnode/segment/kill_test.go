@@ -41,10 +41,10 @@ type script struct {
 	logs []*modelLog
 }
 
-func newScript(seed uint64, kept map[ident.PeerID]raftlog.Kept) *script {
+func newScript(seed uint64, kept map[ident.PeerID]raftlog.Persisted) *script {
 	s := &script{rng: rand.New(rand.NewPCG(seed, 1))}
 	for _, p := range slices.Sorted(maps.Keys(kept)) {
-		s.logs = append(s.logs, &modelLog{Kept: kept[p], needed: kept[p].HardState.Commit})
+		s.logs = append(s.logs, &modelLog{Persisted: kept[p], needed: kept[p].HardState.Commit})
 	}
 	return s
 }
@@ -136,7 +136,7 @@ func killOptions(dir string, boot ident.Boot) Options {
 }
 
 // saveRecord and loadRecord stand for RocksDB.
-func saveRecord(dir string, v Vouch) error {
+func saveRecord(dir string, v Manifest) error {
 	path := filepath.Join(dir, "record")
 	if err := os.WriteFile(path+".new", v.Append(nil), 0o600); err != nil {
 		return err
@@ -144,12 +144,12 @@ func saveRecord(dir string, v Vouch) error {
 	return os.Rename(path+".new", path)
 }
 
-func loadRecord(dir string) (Vouch, error) {
+func loadRecord(dir string) (Manifest, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "record"))
 	if err != nil {
-		return Vouch{}, err
+		return Manifest{}, err
 	}
-	return DecodeVouch(b)
+	return DecodeManifest(b)
 }
 
 // writeUntilKilled is the life of a process that is to be killed.
@@ -212,7 +212,7 @@ func resume(dir string, boot ident.Boot, seed uint64) (*Dir, *script, error) {
 	for p, err := range found.Lost {
 		return nil, nil, fmt.Errorf("%v: %w", p, err)
 	}
-	return d, newScript(seed, found.Kept), nil
+	return d, newScript(seed, found.Persisted), nil
 }
 
 func beginLife(dir string, d *Dir, s *script) (*Writer, error) {
@@ -220,28 +220,28 @@ func beginLife(dir string, d *Dir, s *script) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := saveRecord(dir, Vouch{Boot: d.options.Boot, Sequences: []Span{w.Span()}}); err != nil {
+	if err := saveRecord(dir, Manifest{Boot: d.options.Boot, Sequences: []Span{w.Span()}}); err != nil {
 		return nil, err
 	}
-	if err := w.Vouched(w.Span()); err != nil {
+	if err := w.ConfirmSpan(w.Span()); err != nil {
 		return nil, err
 	}
 	return w, d.Sweep()
 }
 
 func tendLife(dir string, w *Writer, boot ident.Boot) error {
-	span, changed, err := w.Tend()
+	span, changed, err := w.PrepareRotation()
 	if err != nil || !changed {
 		return err
 	}
-	if err := saveRecord(dir, Vouch{Boot: boot, Sequences: []Span{span}}); err != nil {
+	if err := saveRecord(dir, Manifest{Boot: boot, Sequences: []Span{span}}); err != nil {
 		return err
 	}
-	return w.Vouched(span)
+	return w.ConfirmSpan(span)
 }
 
-// A process writes as fast as it can and is killed at any moment; what it had
-// published is found, to the last turn, and nothing that it had not begun.
+// A process writes at full speed and is killed at a random time. Recovery finds every
+// published turn, and none that had not started.
 func TestAKilledProcessLosesNothingThatItPublished(t *testing.T) {
 	rounds := 40
 	if s := os.Getenv(roundsEnv); s != "" {
@@ -299,10 +299,10 @@ func TestAKilledProcessLosesNothingThatItPublished(t *testing.T) {
 
 func firstLife(t *testing.T, dir string) {
 	t.Helper()
-	kept := map[ident.PeerID]raftlog.Kept{}
+	kept := map[ident.PeerID]raftlog.Persisted{}
 	for i := range uint64(4) {
 		f := newLog(i + 1).Image()
-		kept[f.Peer] = raftlog.Kept{Shard: f.Shard, Generation: 1, Peer: f.Peer, Base: f.Base, HardState: f.HardState}
+		kept[f.Peer] = raftlog.Persisted{Shard: f.Shard, Generation: 1, Peer: f.Peer, Base: f.Base, HardState: f.HardState}
 	}
 	d, err := Open(killOptions(dir, 1))
 	if err != nil {
@@ -368,7 +368,7 @@ func (s *script) unlike(found *script) string {
 		return fmt.Sprintf("%d replicas, of %d", len(found.logs), len(s.logs))
 	}
 	for i, log := range s.logs {
-		if d := log.missing(found.logs[i].Kept); d != "" {
+		if d := log.missing(found.logs[i].Persisted); d != "" {
 			return fmt.Sprintf("%v: %s", log.Peer, d)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // modelLog is what a replica's frames add up to, by the plainest means. It
 // forgets no entry that was not overwritten or reset.
 type modelLog struct {
-	raftlog.Kept
+	raftlog.Persisted
 	needed uint64 // entries up to it may be missing from a recovery
 }
 
@@ -50,11 +50,11 @@ func (m *modelLog) termAt(index uint64) uint64 {
 }
 
 // missing says how a recovery falls short of the model; "" if it does not.
-func (m *modelLog) missing(got raftlog.Kept) string {
+func (m *modelLog) missing(got raftlog.Persisted) string {
 	if got.Base.Index > m.needed || got.Base.Index < m.Base.Index {
 		return fmt.Sprintf("the log begins behind %d, and is needed from %d", got.Base.Index, m.needed)
 	}
-	want := m.Kept
+	want := m.Persisted
 	want.Base = raftlog.Position{Index: got.Base.Index, Term: m.termAt(got.Base.Index)}
 	want.Entries = m.Entries[got.Base.Index-m.Base.Index:]
 	return differs(got, want)
@@ -66,9 +66,9 @@ type machine struct {
 	options Options
 	dir     *Dir
 	writers []*Writer
-	asked   []Span // asked for by Tend and not in the record
-	written []bool // in the record, and Vouched not yet called
-	record  Vouch
+	asked   []Span // asked for by PrepareRotation and not in the record
+	written []bool // in the record, and ConfirmSpan not yet called
+	record  Manifest
 	logs    []map[ident.PeerID]*modelLog // by worker
 	minted  uint64
 
@@ -101,10 +101,10 @@ func (m *machine) start() {
 func (m *machine) begin() {
 	m.writers = m.beginWriters()
 	m.asked, m.written = make([]Span, len(m.writers)), make([]bool, len(m.writers))
-	m.record = Vouch{Boot: m.options.Boot}
+	m.record = Manifest{Boot: m.options.Boot}
 	for _, w := range m.writers {
 		m.record.Sequences = append(m.record.Sequences, w.Span())
-		m.ok(w.Vouched(w.Span()))
+		m.ok(w.ConfirmSpan(w.Span()))
 	}
 	m.ok(m.dir.Sweep())
 }
@@ -190,7 +190,7 @@ func (m *machine) shed(w *Writer, log *modelLog, pin Pin) bool {
 
 // imageFrom is an image of the log from a base on.
 func imageFrom(log *modelLog, base uint64) raftlog.Frame {
-	k := log.Kept
+	k := log.Persisted
 	k.Entries = slices.Clone(log.Entries[base-log.Base.Index:])
 	k.Base = raftlog.Position{Index: base, Term: log.termAt(base)}
 	return imageOf(k)
@@ -247,7 +247,7 @@ func (m *machine) newReplica(worker int, logs map[ident.PeerID]*modelLog) raftlo
 		Peer:      ident.NewPeerID(testOwner.Store, m.options.Boot, m.minted),
 		HardState: raftpb.HardState{Term: base.Term, Commit: base.Index},
 	}
-	log := &modelLog{Kept: raftlog.Kept{Shard: f.Shard, Generation: 1, Peer: f.Peer}}
+	log := &modelLog{Persisted: raftlog.Persisted{Shard: f.Shard, Generation: 1, Peer: f.Peer}}
 	log.take(f)
 	logs[f.Peer] = log
 	return f
@@ -270,10 +270,10 @@ func (m *machine) compact(worker int) {
 }
 
 // tend lets the record follow a writer at its own pace: asked for, written,
-// vouched for are three moments, and a crash may come between them.
+// confirmed for are three moments, and a crash may come between them.
 func (m *machine) tend(worker int) {
 	w := m.writers[worker]
-	if span, changed, err := w.Tend(); err != nil {
+	if span, changed, err := w.PrepareRotation(); err != nil {
 		m.ok(err)
 	} else if changed {
 		m.asked[worker] = span
@@ -282,8 +282,8 @@ func (m *machine) tend(worker int) {
 		m.record.Sequences[worker], m.written[worker] = m.asked[worker], true
 		m.asked[worker] = Span{}
 	}
-	if m.written[worker] && rapid.Bool().Draw(m.t, "vouch") {
-		m.ok(w.Vouched(m.record.Sequences[worker]))
+	if m.written[worker] && rapid.Bool().Draw(m.t, "manifest") {
+		m.ok(w.ConfirmSpan(m.record.Sequences[worker]))
 		m.written[worker] = false
 	}
 }
@@ -324,7 +324,7 @@ func (m *machine) tear(w *Writer) {
 // check compares what is recovered with the model, and takes it over: what a
 // recovery did not need to find is forgotten.
 func (m *machine) check() {
-	encoded, err := DecodeVouch(m.record.Append(nil))
+	encoded, err := DecodeManifest(m.record.Append(nil))
 	m.ok(err)
 	found, err := m.dir.Recover(encoded)
 	m.ok(err)
@@ -335,22 +335,22 @@ func (m *machine) check() {
 	for _, logs := range m.logs {
 		for p, log := range logs {
 			n++
-			got, ok := found.Kept[p]
+			got, ok := found.Persisted[p]
 			if !ok {
 				m.t.Fatalf("%v was not kept", p)
 			}
 			if d := log.missing(got); d != "" {
 				m.t.Fatalf("%v: %s", p, d)
 			}
-			log.Kept, log.needed = got, max(log.needed, got.Base.Index)
+			log.Persisted, log.needed = got, max(log.needed, got.Base.Index)
 		}
 	}
-	if n != len(found.Kept) {
-		m.t.Fatalf("%d replicas were kept, %d are there", len(found.Kept), n)
+	if n != len(found.Persisted) {
+		m.t.Fatalf("%d replicas were kept, %d are there", len(found.Persisted), n)
 	}
 }
 
-func TestWhatIsRecoveredIsWhatWasWritten(t *testing.T) {
+func TestRecoveryMatchesTheModel(t *testing.T) {
 	turns, restarts, full, images, sheds := 0, 0, 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "segment")

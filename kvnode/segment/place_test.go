@@ -28,7 +28,7 @@ func smallTmpfs(t *testing.T, size string) string {
 	return dir
 }
 
-func TestAFullFileSystemRefusesTurnsAndLosesNone(t *testing.T) {
+func TestFullFileSystemRefusesWritesAndLosesNone(t *testing.T) {
 	mount := smallTmpfs(t, "2200k")
 	s := &store{t: t, options: Options{
 		Path: filepath.Join(mount, "log"), Owner: testOwner, Workers: 1, BudgetBytes: 1 << 20, FileBytes: 64 << 10,
@@ -116,11 +116,11 @@ func (s *store) expectGoesOn(log *raftlog.Log, last uint64) {
 	os.Remove(filepath.Join(filepath.Dir(s.options.Path), "ballast"))
 	found := s.recover()
 	f := log.Image()
-	want := raftlog.Kept{Shard: 1, Generation: 1, Peer: peer(1), Base: f.Base, HardState: f.HardState, Entries: f.Entries}
-	if d := differs(found.Kept[peer(1)], want); d != "" {
+	want := raftlog.Persisted{Shard: 1, Generation: 1, Peer: peer(1), Base: f.Base, HardState: f.HardState, Entries: f.Entries}
+	if d := differs(found.Persisted[peer(1)], want); d != "" {
 		s.t.Fatalf("killed after entry %d: %s", last, d)
 	}
-	s.begin(found.Kept)
+	s.begin(found.Persisted)
 }
 
 func TestAFileSystemTooSmallIsRefusedAtTheStart(t *testing.T) {
@@ -136,7 +136,7 @@ func TestAFileSystemTooSmallIsRefusedAtTheStart(t *testing.T) {
 	}
 }
 
-func TestALogOnADiskIsRefusedAPlaceInMemory(t *testing.T) {
+func TestDiskLogRefusesAnInMemoryFileSystem(t *testing.T) {
 	shm, err := os.MkdirTemp("/dev/shm", "miruvor-test-")
 	if err != nil {
 		t.Skipf("this test needs memory at /dev/shm: %v", err)
@@ -174,8 +174,8 @@ func TestInMemoryFileSystemsAreRecognized(t *testing.T) {
 	}
 }
 
-// The files of the last life are not in the way: they go when the next begins.
-func TestInheritedFilesCountAsSpace(t *testing.T) {
+// The previous boot's files are removed when the next boot starts.
+func TestInheritedFilesCountAsFreeSpace(t *testing.T) {
 	mount := smallTmpfs(t, "2200k")
 	s := &store{t: t, options: Options{
 		Path: filepath.Join(mount, "log"), Owner: testOwner, Workers: 1, BudgetBytes: 1 << 20, FileBytes: 64 << 10,
@@ -187,10 +187,10 @@ func TestInheritedFilesCountAsSpace(t *testing.T) {
 	s.write(log.Image())
 	s.write(log.Append(hardState(term1, 0, 10), entries(11, 9, term1, 100<<10)))
 	s.kill()
-	s.begin(s.recover().Kept)
+	s.begin(s.recover().Persisted)
 }
 
-func TestOneProcessHasTheDirectory(t *testing.T) {
+func TestDirectoryLockIsExclusive(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	o := s.options
 	o.Boot++
@@ -215,7 +215,7 @@ func TestTheDirectoryIsPrivate(t *testing.T) {
 	}
 }
 
-func TestTheDefaultPlaceIsMemoryOfThisUser(t *testing.T) {
+func TestDefaultDirectoryIsInMemoryAndPerUser(t *testing.T) {
 	if path := DefaultPath(0xc1, 3); path != fmt.Sprintf("/dev/shm/miruvor-%d/00000000000000c1/3", os.Getuid()) {
 		t.Fatal(path)
 	}
@@ -225,7 +225,7 @@ func TestTheDefaultPlaceIsMemoryOfThisUser(t *testing.T) {
 	}
 }
 
-func TestAfterACleanStopNothingTakesMemory(t *testing.T) {
+func TestCleanStopFreesAllLogMemory(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.write(newLog(1).Image())
 	s.writer.Close()
@@ -265,7 +265,7 @@ func TestAStartThatFailsLeavesNoFiles(t *testing.T) {
 	}
 }
 
-func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
+func TestInvalidOptionsAreRefused(t *testing.T) {
 	good := Options{Path: filepath.Join(t.TempDir(), "log"), Owner: testOwner, Boot: 1, Workers: 4}
 	for _, c := range []struct {
 		remedy string

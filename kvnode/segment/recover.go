@@ -13,9 +13,9 @@ import (
 
 // Recovery holds the logs recovered from the previous boot.
 type Recovery struct {
-	// Kept holds the complete logs. Whether a replica keeps its ID also depends on its applied
+	// Persisted holds the complete logs. Whether a replica keeps its ID also depends on its applied
 	// state (R30).
-	Kept map[ident.PeerID]raftlog.Kept
+	Persisted map[ident.PeerID]raftlog.Persisted
 	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
 	// Void holds the invalid sequences, and the cause. They may have held replicas that are not in
@@ -26,8 +26,8 @@ type Recovery struct {
 // Recover reads the files that the manifest lists, and reports damage in the result. An error
 // means that the files could not be checked: the store must not start until an administrator
 // has acted.
-func (d *Dir) Recover(v Vouch) (*Recovery, error) {
-	r := &Recovery{Kept: map[ident.PeerID]raftlog.Kept{}, Lost: map[ident.PeerID]error{}, Void: map[int]error{}}
+func (d *Dir) Recover(v Manifest) (*Recovery, error) {
+	r := &Recovery{Persisted: map[ident.PeerID]raftlog.Persisted{}, Lost: map[ident.PeerID]error{}, Void: map[int]error{}}
 	if v.None() {
 		return r, nil
 	}
@@ -67,8 +67,8 @@ func remedy(err error) string {
 // add records the replicas of a valid sequence.
 func (r *Recovery) add(found *replay) {
 	for p, rep := range found.replicas {
-		if _, twice := r.Kept[p]; twice || r.Lost[p] != nil {
-			delete(r.Kept, p)
+		if _, twice := r.Persisted[p]; twice || r.Lost[p] != nil {
+			delete(r.Persisted, p)
 			r.Lost[p] = damaged("it has records in more than one sequence")
 			continue
 		}
@@ -76,14 +76,14 @@ func (r *Recovery) add(found *replay) {
 			r.Lost[p] = err
 			continue
 		}
-		r.Kept[p] = rep.kept
+		r.Persisted[p] = rep.kept
 	}
 }
 
 // lose records the replicas of an invalid sequence.
 func (r *Recovery) lose(found *replay, why error) {
 	for p := range found.replicas {
-		delete(r.Kept, p)
+		delete(r.Persisted, p)
 		r.Lost[p] = why
 	}
 }

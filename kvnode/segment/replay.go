@@ -18,13 +18,13 @@ type replay struct {
 
 // replica is the replayed state of one replica.
 type replica struct {
-	kept raftlog.Kept
+	kept raftlog.Persisted
 	// exact means that the base comes from an image or a reset. Otherwise it is inferred from the
 	// first record found, and an append that overwrites earlier entries may lower it.
 	exact bool
 	hard  bool // a hard state was found
 	// image is one that has begun and not ended.
-	image *raftlog.Kept
+	image *raftlog.Persisted
 }
 
 func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}} }
@@ -176,7 +176,7 @@ func (r *replica) beginImage(rec *record) error {
 	if rec.flags != positioned|hard || len(rec.entries) > 0 {
 		return damaged("the image of %v begins without its position and hard state", rec.peer)
 	}
-	r.image = &raftlog.Kept{
+	r.image = &raftlog.Persisted{
 		Shard: rec.shard, Generation: rec.generation, Peer: rec.peer,
 		Base: rec.position, HardState: rec.hard,
 	}
@@ -200,7 +200,7 @@ func (r *replica) endImage(rec *record) error {
 }
 
 // splice puts a record's entries behind the last one or over a conflicting tail.
-func splice(k *raftlog.Kept, rec *record) error {
+func splice(k *raftlog.Persisted, rec *record) error {
 	if len(rec.entries) == 0 {
 		return nil
 	}
@@ -217,7 +217,7 @@ func splice(k *raftlog.Kept, rec *record) error {
 }
 
 // termAt returns the term of an entry that is kept, or of the base.
-func termAt(k *raftlog.Kept, index uint64) (uint64, bool) {
+func termAt(k *raftlog.Persisted, index uint64) (uint64, bool) {
 	if index == k.Base.Index {
 		return k.Base.Term, true
 	}

@@ -24,7 +24,7 @@ func handWritten(t *testing.T, write func(*encoder)) *store {
 	return s
 }
 
-func TestAnImageWithoutItsEndIsIgnored(t *testing.T) {
+func TestIncompleteImageIsIgnored(t *testing.T) {
 	image := raftlog.Frame{Kind: raftlog.Image, Shard: 1, Generation: 1, Peer: peer(1), Base: raftlog.Position{Index: 40, Term: term1}}
 	s := handWritten(t, func(e *encoder) {
 		e.record(imageBegin, &image, &image.Base, &raftpb.HardState{Term: term1, Commit: 41}, nil)
@@ -37,7 +37,7 @@ func TestAnImageWithoutItsEndIsIgnored(t *testing.T) {
 	}
 }
 
-func TestRecordsThatDoNotAddUpVoidTheSequence(t *testing.T) {
+func TestInconsistentRecordsInvalidateTheSequence(t *testing.T) {
 	f := raftlog.Frame{Shard: 1, Generation: 1, Peer: peer(1), Base: raftlog.Position{Index: 40, Term: term1}}
 	unknown := f
 	unknown.Peer = peer(2)
@@ -73,11 +73,11 @@ func TestRecordsThatDoNotAddUpVoidTheSequence(t *testing.T) {
 	}
 }
 
-func TestAMissingSealVoidsTheSequence(t *testing.T) {
+func TestMissingSealInvalidatesTheSequence(t *testing.T) {
 	s := newStore(t, 8<<10, 256<<10)
 	s.write(newLog(1).Image())
 	s.ok(s.writer.addSpare())
-	s.vouch.Sequences[0] = s.writer.Span()
+	s.manifest.Sequences[0] = s.writer.Span()
 	s.writer.rotate()
 	s.writer.before = Mark{} // forgets what it has to say
 	s.ok(s.writer.Write([]raftlog.Frame{newLog(1).Image()}))
@@ -85,7 +85,7 @@ func TestAMissingSealVoidsTheSequence(t *testing.T) {
 	s.expectVoid("should say how the file before it was left")
 }
 
-func TestAReplicaThatIsNotWholeIsLostAlone(t *testing.T) {
+func TestIncompleteReplicaDoesNotAffectOthers(t *testing.T) {
 	f := raftlog.Frame{Shard: 2, Generation: 1, Peer: peer(2)}
 	for reason, write := range map[string]func(*encoder){
 		"before its commit index": func(e *encoder) {
@@ -103,7 +103,7 @@ func TestAReplicaThatIsNotWholeIsLostAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		keptOne(t, found)
-		if err := found.Lost[peer(2)]; err == nil || !strings.Contains(err.Error(), reason) || len(found.Kept) != 1 {
+		if err := found.Lost[peer(2)]; err == nil || !strings.Contains(err.Error(), reason) || len(found.Persisted) != 1 {
 			t.Fatalf("lost because %v, not because %q", err, reason)
 		}
 	}
@@ -118,15 +118,15 @@ func TestAReplicaInTwoSequencesIsLost(t *testing.T) {
 		w, err := s.dir.Begin(i, []raftlog.Frame{newLog(1).Image()})
 		s.ok(err)
 		if i == 0 {
-			s.vouch = Vouch{Boot: s.options.Boot}
+			s.manifest = Manifest{Boot: s.options.Boot}
 		}
-		s.vouch.Sequences = append(s.vouch.Sequences, w.Span())
+		s.manifest.Sequences = append(s.manifest.Sequences, w.Span())
 		w.Close()
 	}
 	s.kill()
 	found, err := s.look()
 	s.ok(err)
-	if len(found.Kept) > 0 || found.Lost[peer(1)] == nil {
+	if len(found.Persisted) > 0 || found.Lost[peer(1)] == nil {
 		t.Fatalf("found %+v", found)
 	}
 }

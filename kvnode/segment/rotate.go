@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// Tend runs after a turn. It creates the next file once the current one is half full, and
-// finds obsolete files. If the manifest must change, it returns the new span and true, and
-// then does nothing until Vouched. Meanwhile the current file may exceed FileBytes.
-func (w *Writer) Tend() (Span, bool, error) {
+// PrepareRotation runs after a turn. It creates the next file once the current one is half
+// full, and finds obsolete files. If the manifest must change, it returns the new span and
+// true, then does nothing until ConfirmSpan. Meanwhile the current file may exceed FileBytes.
+func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.spanPending {
 		return Span{}, false, nil
 	}
@@ -25,21 +25,21 @@ func (w *Writer) Tend() (Span, bool, error) {
 		w.oldestNeeded++
 	}
 	span := w.Span()
-	if span.Oldest == w.vouched.Oldest && span.Newest == w.vouched.Newest {
+	if span.Oldest == w.confirmed.Oldest && span.Newest == w.confirmed.Newest {
 		return Span{}, false, nil
 	}
 	w.spanPending = true
 	return span, true, nil
 }
 
-// Vouched confirms that the manifest lists exactly this span. The newest file becomes
+// ConfirmSpan confirms that the manifest lists exactly this span. The newest file becomes
 // writable, and files before the oldest are unlinked. An error only means that some remain
 // until the next start.
-func (w *Writer) Vouched(s Span) error {
+func (w *Writer) ConfirmSpan(s Span) error {
 	invariant.True(s.Oldest <= w.oldestNeeded && s.Newest <= w.files[len(w.files)-1].number && s.Oldest >= w.files[0].number,
 		"segment: the record names files %d to %d of sequence %d, which holds %d to %d",
 		s.Oldest, s.Newest, w.sequence, w.oldestNeeded, w.files[len(w.files)-1].number)
-	w.vouched, w.spanPending = s, false
+	w.confirmed, w.spanPending = s, false
 	gone := int(s.Oldest - w.files[0].number)
 	var errs []error
 	for _, h := range w.files[:gone] {
@@ -79,7 +79,7 @@ func (w *Writer) addSpare() error {
 // RotateIfDue switches to the next file if the current one is full and the manifest lists the
 // next. Write calls it too.
 func (w *Writer) RotateIfDue() {
-	if w.full() && w.spare != nil && w.spare.name.number <= w.vouched.Newest {
+	if w.full() && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {
 		w.rotate()
 	}
 }

@@ -18,11 +18,11 @@ var testOwner = Owner{Cluster: 0xc1, Store: 3, Directory: [16]byte{0xd1, 0xd2}, 
 // store is a store with one worker: it keeps the record that the product keeps
 // in RocksDB, and restarts.
 type store struct {
-	t       testing.TB
-	options Options
-	dir     *Dir
-	writer  *Writer
-	vouch   Vouch // the record
+	t        testing.TB
+	options  Options
+	dir      *Dir
+	writer   *Writer
+	manifest Manifest
 }
 
 // newStore starts a store whose log is empty.
@@ -50,7 +50,7 @@ func (s *store) start() {
 }
 
 // begin writes the images of what was kept, and the record.
-func (s *store) begin(kept map[ident.PeerID]raftlog.Kept) {
+func (s *store) begin(kept map[ident.PeerID]raftlog.Persisted) {
 	s.t.Helper()
 	var images []raftlog.Frame
 	for _, k := range kept {
@@ -61,8 +61,8 @@ func (s *store) begin(kept map[ident.PeerID]raftlog.Kept) {
 		s.t.Fatalf("begin: %v", err)
 	}
 	s.writer = w
-	s.vouch = Vouch{Boot: s.options.Boot, Sequences: []Span{w.Span()}}
-	s.ok(w.Vouched(w.Span()))
+	s.manifest = Manifest{Boot: s.options.Boot, Sequences: []Span{w.Span()}}
+	s.ok(w.ConfirmSpan(w.Span()))
 	s.ok(s.dir.Sweep())
 }
 
@@ -81,7 +81,7 @@ func (s *store) kill() {
 func (s *store) recover() *Recovery {
 	s.t.Helper()
 	s.start()
-	r, err := s.dir.Recover(s.vouch)
+	r, err := s.dir.Recover(s.manifest)
 	if err != nil {
 		s.t.Fatalf("recover: %v", err)
 	}
@@ -98,11 +98,11 @@ func (s *store) write(frames ...raftlog.Frame) {
 // tend does the writer's bidding at once.
 func (s *store) tend() {
 	s.t.Helper()
-	span, changed, err := s.writer.Tend()
+	span, changed, err := s.writer.PrepareRotation()
 	s.ok(err)
 	if changed {
-		s.vouch.Sequences[0] = span
-		s.ok(s.writer.Vouched(span))
+		s.manifest.Sequences[0] = span
+		s.ok(s.writer.ConfirmSpan(span))
 	}
 }
 
@@ -121,7 +121,7 @@ func (s *store) files() []string {
 	return paths
 }
 
-func imageOf(k raftlog.Kept) raftlog.Frame {
+func imageOf(k raftlog.Persisted) raftlog.Frame {
 	return raftlog.Frame{
 		Kind: raftlog.Image, Shard: k.Shard, Generation: k.Generation, Peer: k.Peer,
 		Base: k.Base, HardState: k.HardState, Entries: k.Entries,
@@ -148,7 +148,7 @@ func entries(first uint64, n int, term uint64, size int) []raftpb.Entry {
 }
 
 // differs says how two logs are not the same; "" if they are.
-func differs(got, want raftlog.Kept) string {
+func differs(got, want raftlog.Persisted) string {
 	switch {
 	case got.Shard != want.Shard || got.Generation != want.Generation || got.Peer != want.Peer:
 		return fmt.Sprintf("it is %v of shard %v generation %d, not %v of shard %v generation %d",

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A log on a disk loses its power again and again, at any moment, and always
-// comes back as it was at some turn no earlier than the last one synced.
-func TestALogOnADiskComesBackNoEarlierThanItsLastSync(t *testing.T) {
+// After each of many random power cuts, the log equals its state at the last synced turn or a
+// later one.
+func TestDiskLogRecoversAtLeastToItsLastSync(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { livePowerless(t, rand.New(rand.NewPCG(seed, 1))) })
 	}
@@ -25,11 +25,11 @@ type powerless struct {
 	*store
 	rng    *rand.Rand
 	log    *raftlog.Log
-	turns  []raftlog.Kept // what the log was after each turn of this life
-	synced int            // the newest turn that counts
-	under  *PendingSync   // a sync under way
-	upTo   int            // the newest turn that it covers
-	span   *Span          // what Tend asked for and is not synced yet
+	turns  []raftlog.Persisted // what the log was after each turn of this life
+	synced int                 // the newest turn that counts
+	under  *PendingSync        // a sync under way
+	upTo   int                 // the newest turn that it covers
+	span   *Span               // what PrepareRotation asked for and is not synced yet
 }
 
 func livePowerless(t *testing.T, rng *rand.Rand) {
@@ -39,9 +39,9 @@ func livePowerless(t *testing.T, rng *rand.Rand) {
 	}}}
 	s.start()
 	s.log = newLog(1)
-	s.store.begin(map[ident.PeerID]raftlog.Kept{peer(1): s.image()})
+	s.store.begin(map[ident.PeerID]raftlog.Persisted{peer(1): s.image()})
 	for range 6 {
-		s.turns, s.synced, s.under, s.span = []raftlog.Kept{s.image()}, 0, nil, nil
+		s.turns, s.synced, s.under, s.span = []raftlog.Persisted{s.image()}, 0, nil, nil
 		for range 20 + rng.IntN(150) {
 			s.live()
 		}
@@ -53,9 +53,9 @@ func livePowerless(t *testing.T, rng *rand.Rand) {
 	s.kill()
 }
 
-func (s *powerless) image() raftlog.Kept {
+func (s *powerless) image() raftlog.Persisted {
 	f := s.log.Image()
-	return raftlog.Kept{
+	return raftlog.Persisted{
 		Shard: f.Shard, Generation: f.Generation, Peer: f.Peer,
 		Base: f.Base, HardState: f.HardState, Entries: append(f.Entries[:0:0], f.Entries...),
 	}
@@ -69,7 +69,7 @@ func (s *powerless) live() {
 		s.ok(s.writer.Write([]raftlog.Frame{s.log.Append(hardState(term1, 0, last.Index), entries(last.Index+1, 1+s.rng.IntN(3), term1, s.rng.IntN(600)))}))
 		s.turns = append(s.turns, s.image())
 	case x < 7 && s.under == nil && s.span == nil:
-		if span, changed, err := s.writer.Tend(); err != nil {
+		if span, changed, err := s.writer.PrepareRotation(); err != nil {
 			s.t.Fatal(err)
 		} else if changed {
 			s.span = &span
@@ -82,8 +82,8 @@ func (s *powerless) live() {
 		s.writer.MarkSynced(s.under)
 		s.synced, s.under = s.upTo, nil
 		if s.span != nil {
-			s.vouch.Sequences[0] = *s.span
-			s.ok(s.writer.Vouched(*s.span))
+			s.manifest.Sequences[0] = *s.span
+			s.ok(s.writer.ConfirmSpan(*s.span))
 			s.span = nil
 		}
 	}
@@ -91,9 +91,9 @@ func (s *powerless) live() {
 
 func (s *powerless) comeBack() {
 	s.start()
-	found, err := s.dir.Recover(s.vouch)
+	found, err := s.dir.Recover(s.manifest)
 	s.ok(err)
-	kept, ok := found.Kept[peer(1)]
+	kept, ok := found.Persisted[peer(1)]
 	if !ok {
 		s.t.Fatalf("the replica is lost: %v, void: %v", found.Lost, found.Void)
 	}
@@ -108,19 +108,18 @@ func (s *powerless) comeBack() {
 	}
 	s.log, err = raftlog.Restore(kept, kept.Base, raftpb.ConfState{}, 1)
 	s.ok(err)
-	s.store.begin(map[ident.PeerID]raftlog.Kept{peer(1): kept})
+	s.store.begin(map[ident.PeerID]raftlog.Persisted{peer(1): kept})
 }
 
-// A byte that flips below what was synced is damage, and is not taken for the
-// end of the log.
-func TestDamageBelowTheSyncedLengthIsNoTear(t *testing.T) {
+// A flipped byte in synced data must not be mistaken for the end of the log.
+func TestDamageBelowTheSyncedLengthIsNotATornTail(t *testing.T) {
 	s := newStore(t, 64<<10, 1<<20)
 	s.kill()
 	s.options.Disk = true
 	s.options.Path = filepath.Join(t.TempDir(), "disk")
 	s.start()
 	log := newLog(1)
-	s.begin(map[ident.PeerID]raftlog.Kept{peer(1): {
+	s.begin(map[ident.PeerID]raftlog.Persisted{peer(1): {
 		Shard: 1, Generation: 1, Peer: peer(1), Base: log.Base(), HardState: log.HardState(),
 	}})
 	s.write(log.Append(hardState(term1, 0, log.Base().Index), entries(log.Base().Index+1, 1, term1, 100)))

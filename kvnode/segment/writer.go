@@ -28,8 +28,8 @@ type Writer struct {
 	total    int64 // bytes of all files
 
 	oldestNeeded uint64 // the oldest file that is needed
-	vouched      Span   // as in the manifest
-	spanPending  bool   // Tend returned a span, and Vouched has not been called
+	confirmed    Span   // as in the manifest
+	spanPending  bool   // PrepareRotation returned a span, and ConfirmSpan has not been called
 
 	tracks  map[ident.PeerID]*track
 	turn    uint64 // counts writes, also those that fail
@@ -45,7 +45,7 @@ type fileInfo struct {
 }
 
 // Begin starts a sequence with the images of the recovered replicas. It is valid once a synced
-// manifest lists its Span and Vouched was called. On an error it leaves no files.
+// manifest lists its Span and ConfirmSpan was called. On an error it leaves no files.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
 	// The images may use the whole store's budget: little room is better than lost logs.

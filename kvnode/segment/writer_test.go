@@ -19,7 +19,7 @@ func hardState(term, vote, commit uint64) raftpb.HardState {
 	return raftpb.HardState{Term: term, Vote: vote, Commit: commit}
 }
 
-func TestAReplicaGoesOnWhereItsProcessWasKilled(t *testing.T) {
+func TestReplicaResumesAfterAKill(t *testing.T) {
 	s := newStore(t, 1<<20, 16<<20)
 	log := newLog(1)
 	s.write(log.Image())
@@ -28,7 +28,7 @@ func TestAReplicaGoesOnWhereItsProcessWasKilled(t *testing.T) {
 	s.kill()
 
 	found := s.recover()
-	kept, ok := found.Kept[peer(1)]
+	kept, ok := found.Persisted[peer(1)]
 	if !ok {
 		t.Fatalf("the replica was not kept: %+v", found)
 	}
@@ -39,13 +39,13 @@ func TestAReplicaGoesOnWhereItsProcessWasKilled(t *testing.T) {
 	if last, _ := restored.LastIndex(); last != 13 || restored.HardState() != log.HardState() {
 		t.Fatalf("it goes on at %d with %+v", last, restored.HardState())
 	}
-	s.begin(found.Kept)
+	s.begin(found.Persisted)
 	if files := s.files(); len(files) != 1 || !strings.Contains(files[0], "00000002-") {
 		t.Fatalf("after the start these files lie there: %v", files)
 	}
 }
 
-// An image of several pieces, in one write that is larger than the buffer kept.
+// An image of several pieces, in one write that exceeds the reusable buffer.
 func TestALargeLogIsRecoveredFromItsImage(t *testing.T) {
 	s := newStore(t, 1<<20, 64<<20)
 	log := newLog(1)
@@ -57,13 +57,13 @@ func TestALargeLogIsRecoveredFromItsImage(t *testing.T) {
 	}
 	s.kill()
 	f := log.Image()
-	want := raftlog.Kept{Shard: 1, Generation: 1, Peer: peer(1), Base: f.Base, HardState: f.HardState, Entries: f.Entries}
+	want := raftlog.Persisted{Shard: 1, Generation: 1, Peer: peer(1), Base: f.Base, HardState: f.HardState, Entries: f.Entries}
 	if d := differs(keptOne(t, s.recover()), want); d != "" {
 		t.Fatal(d)
 	}
 }
 
-func TestAFileIsWrittenOnlyOnceTheRecordNamesIt(t *testing.T) {
+func TestFileIsWrittenOnlyAfterTheManifestListsIt(t *testing.T) {
 	s := newStore(t, 8<<10, 1<<20)
 	log := newLog(1)
 	s.write(log.Image())
@@ -72,7 +72,7 @@ func TestAFileIsWrittenOnlyOnceTheRecordNamesIt(t *testing.T) {
 	turn := func() {
 		s.ok(s.writer.Write([]raftlog.Frame{log.Append(raftpb.HardState{}, entries(next, 1, term1, 1000))}))
 		next++
-		span, changed, err := s.writer.Tend()
+		span, changed, err := s.writer.PrepareRotation()
 		s.ok(err)
 		if changed {
 			asked = span
@@ -87,7 +87,7 @@ func TestAFileIsWrittenOnlyOnceTheRecordNamesIt(t *testing.T) {
 	if n := s.writer.current.name.number; n != 1 {
 		t.Fatalf("file %d is written and the record does not name it", n)
 	}
-	s.ok(s.writer.Vouched(asked))
+	s.ok(s.writer.ConfirmSpan(asked))
 	turn()
 	if n := s.writer.current.name.number; n != 2 {
 		t.Fatalf("the record names file 2, and file %d is written", n)
@@ -119,10 +119,10 @@ func TestAnIdleReplicaIsMovedOutOfTheOldestFile(t *testing.T) {
 	if pins := s.writer.Pinning(); !slices.Equal(peersOf(pins), []ident.PeerID{peer(1)}) {
 		t.Fatalf("the idle replica pins the oldest file, and these are named: %v", pins)
 	}
-	before := s.vouch.Sequences[0].Oldest
+	before := s.manifest.Sequences[0].Oldest
 	turn(idle.Image())
 	turn()
-	if now := s.vouch.Sequences[0].Oldest; before != 1 || now == 1 {
+	if now := s.manifest.Sequences[0].Oldest; before != 1 || now == 1 {
 		t.Fatalf("the oldest file was %d and is %d", before, now)
 	}
 	for range 1000 {
@@ -139,12 +139,12 @@ func TestAnIdleReplicaIsMovedOutOfTheOldestFile(t *testing.T) {
 	}
 	s.kill()
 	found := s.recover()
-	if d := differs(found.Kept[peer(1)], raftlog.Kept{Shard: 1, Generation: 1, Peer: peer(1), Base: idle.Base(), HardState: idle.HardState()}); d != "" {
+	if d := differs(found.Persisted[peer(1)], raftlog.Persisted{Shard: 1, Generation: 1, Peer: peer(1), Base: idle.Base(), HardState: idle.HardState()}); d != "" {
 		t.Fatalf("the idle replica: %s", d)
 	}
 }
 
-func TestTheBudgetRefusesTurnsAndLeavesARoomForImages(t *testing.T) {
+func TestBudgetRefusesWritesAndReservesSpaceForImages(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	log := newLog(1)
 	s.write(log.Image())
@@ -183,16 +183,16 @@ func TestTheBudgetRefusesTurnsAndLeavesARoomForImages(t *testing.T) {
 	}
 }
 
-func keptOne(t *testing.T, r *Recovery) raftlog.Kept {
+func keptOne(t *testing.T, r *Recovery) raftlog.Persisted {
 	t.Helper()
-	kept, ok := r.Kept[peer(1)]
+	kept, ok := r.Persisted[peer(1)]
 	if !ok {
 		t.Fatalf("nothing was kept: %+v", r)
 	}
 	return kept
 }
 
-func TestAForgottenReplicaIsGoneAndPinsNothing(t *testing.T) {
+func TestRemovedReplicaIsGoneAndPinsNothing(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.write(newLog(1).Image(), newLog(2).Image())
 	s.write(raftlog.Frame{Kind: raftlog.Forget, Shard: 1, Generation: 1, Peer: peer(1)})
@@ -201,12 +201,12 @@ func TestAForgottenReplicaIsGoneAndPinsNothing(t *testing.T) {
 	}
 	s.kill()
 	found := s.recover()
-	if _, there := found.Kept[peer(1)]; there || len(found.Kept) != 1 || len(found.Lost) != 0 {
+	if _, there := found.Persisted[peer(1)]; there || len(found.Persisted) != 1 || len(found.Lost) != 0 {
 		t.Fatalf("found %+v", found)
 	}
 }
 
-func TestAFirstFrameThatIsNoImageIsABug(t *testing.T) {
+func TestFirstFrameMustBeAnImage(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	defer func() {
 		if recover() == nil {
@@ -228,8 +228,8 @@ func TestVanishedFilesAreNoticed(t *testing.T) {
 	s.ok(s.writer.Write([]raftlog.Frame{newLog(1).Image()}))
 	log := newLog(2)
 	s.ok(s.writer.Write([]raftlog.Frame{log.Image(), log.Append(hardState(term1, 0, 10), entries(11, 8, term1, 1000))}))
-	if _, _, err := s.writer.Tend(); !errors.Is(err, ErrVanished) {
-		t.Fatalf("the next file has nowhere to lie, and Tend says %v", err)
+	if _, _, err := s.writer.PrepareRotation(); !errors.Is(err, ErrVanished) {
+		t.Fatalf("the next file has nowhere to lie, and PrepareRotation says %v", err)
 	}
 }
 
@@ -258,8 +258,8 @@ func copyOver(t *testing.T, path string) {
 	}
 }
 
-// When nearly all that the files hold is needed, copying it frees nothing.
-func TestImagesAreNotAskedForInVain(t *testing.T) {
+// When nearly all data in the files is live, copying it frees nothing.
+func TestImagesAreRequestedOnlyIfTheyFreeSpace(t *testing.T) {
 	s := newStore(t, 32<<10, 256<<10)
 	logs := []*raftlog.Log{newLog(1), newLog(2)}
 	s.write(logs[0].Image(), logs[1].Image())

@@ -90,7 +90,7 @@ func dump(t *testing.T, v engine.View) string {
 	return all.String()
 }
 
-func TestAStateArrivesAsItWasWhenItWasOpened(t *testing.T) {
+func TestSnapshotHoldsTheStateAtOpen(t *testing.T) {
 	e := mem.New(mem.Options{})
 	view := state(t, e)
 	defer view.Release()
@@ -138,7 +138,7 @@ func TestAStateArrivesAsItWasWhenItWasOpened(t *testing.T) {
 	}
 }
 
-// What raft asks for in vain is found before anything is sent.
+// An unusable snapshot is detected before any data is sent.
 func TestAnUnusableSnapshotIsNotSent(t *testing.T) {
 	view := state(t, mem.New(mem.Options{}))
 	defer view.Release()
@@ -155,8 +155,7 @@ func TestAnUnusableSnapshotIsNotSent(t *testing.T) {
 	}
 }
 
-// No damage on the way, of whatever kind, makes a space.
-func TestADamagedStreamIsNoState(t *testing.T) {
+func TestDamagedStreamCreatesNoSpace(t *testing.T) {
 	e := mem.New(mem.Options{})
 	view := state(t, e)
 	defer view.Release()
@@ -204,9 +203,9 @@ func TestTheSnapshotRateIsLimited(t *testing.T) {
 	}
 }
 
-// What came of the writes of one entry is one pair, and the values that were there
-// before are part of it: many small commands can make it large.
-func TestNoChunkIsGreaterThanAStreamAccepts(t *testing.T) {
+// The results of one entry, previous values included, are stored as one pair. Many small
+// commands can make it large.
+func TestChunksFitTheStreamLimit(t *testing.T) {
 	e := mem.New(mem.Options{})
 	view := state(t, e)
 	defer view.Release()

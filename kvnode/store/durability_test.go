@@ -176,7 +176,7 @@ func TestFailedStartAfterCleanStopKeepsReplicaIDs(t *testing.T) {
 	}
 }
 
-func TestALogOnADiskOutlivesAPowerCutOfAllMachines(t *testing.T) {
+func TestDiskLogSurvivesAPowerCutOfAllMachines(t *testing.T) {
 	for _, sync := range []SyncPolicy{SyncInterval, SyncAlways, SyncNever} {
 		t.Run(fmt.Sprint(sync), func(t *testing.T) {
 			c := newClusterWith(t, 2, func(c *cluster) {
@@ -205,8 +205,8 @@ func TestALogOnADiskOutlivesAPowerCutOfAllMachines(t *testing.T) {
 // steadyTick keeps a leader stable: the election timeout is at least half a second.
 const steadyTick = 50 * time.Millisecond
 
-// With wal.sync=always whatever was answered is on the answering store's disk,
-// whatever becomes of all machines.
+// With wal.sync=always an acknowledged write is on the responding store's disk, even if all
+// machines fail.
 func TestSyncAlwaysKeepsAcknowledgedWrites(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) {
 		c.config = func(s *Config) { s.Sync, s.TickEvery = SyncAlways, steadyTick }
@@ -325,7 +325,7 @@ func TestAStalledEngineRefusesWritesBeforeTheyEnterALog(t *testing.T) {
 	})
 }
 
-func TestAShardTakesNoMoreThanItsShareOfRequests(t *testing.T) {
+func TestRequestsPerShardAreBounded(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) { c.config = func(s *Config) { s.MaxShardBytes = 8 << 10 } })
 	leader := c.leader()
 	s := c.stores[leader]
@@ -346,8 +346,8 @@ func TestAShardTakesNoMoreThanItsShareOfRequests(t *testing.T) {
 	}
 }
 
-// Under wal.sync=never nothing is synced until the logs would outgrow their
-// bound; then it is, so that they may forget (R28).
+// With wal.sync=never the store syncs only when the logs reach their bound, so that they can
+// be compacted (R28).
 func TestWithoutSyncsLogsStayWithinTheirBound(t *testing.T) {
 	const bound = 1 << 20
 	c := newClusterWith(t, 1, func(c *cluster) {

@@ -45,8 +45,8 @@ func TestRecordsExpire(t *testing.T) {
 	}
 }
 
-// Any replica answers a stale read while its state is young, and only the leader
-// when it is old.
+// Any replica serves a stale read while its state is recent enough; otherwise only the leader
+// does.
 func TestStaleReads(t *testing.T) {
 	c := newCluster(t, 1)
 	stale := func(age uint32) *kvpb.Request {

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// While reads wait for the disk there are processors for all of them, and each
-// reader takes few. Then all is as before.
-func TestReadsThatWaitDoSoTogether(t *testing.T) {
+// While reads wait for the disk, the store adds processors and shrinks read batches. Both
+// revert afterwards.
+func TestDiskBoundReadsRunInParallel(t *testing.T) {
 	if timesOfThread() == (threadTimes{}) {
 		t.Skip("this kernel does not count the times of threads")
 	}

@@ -37,7 +37,7 @@ func (s *storedStates) Commit(b engine.Batch, sync bool) error {
 	return err
 }
 
-func TestTheStateAtABoundaryIsStoredHoweverBatchesAreCut(t *testing.T) {
+func TestBoundaryStateIsStoredRegardlessOfBatching(t *testing.T) {
 	const boundary, entries = 5, 9
 	rapid.Check(t, func(rt *rapid.T) {
 		e := mem.New(mem.Options{})

@@ -129,7 +129,7 @@ func moved(t *testing.T) (c *cluster, leaver ident.StoreID) {
 	return c, leaver
 }
 
-func TestAShardMovesToAStoreThatNeverHadIt(t *testing.T) {
+func TestShardMovesToANewStore(t *testing.T) {
 	c, leaver := moved(t)
 	c.eventually("who has left says so", func() bool {
 		return c.report(leaver).State == pdpb.ReplicaState_REPLICA_STATE_REMOVED
@@ -408,8 +408,8 @@ func TestNoTransferToAnUnresponsiveStore(t *testing.T) {
 	})
 }
 
-// A leader has left its group, and its applier is slow to find that out. Behind the
-// change stand writes, and the replica is discarded before it hears of them.
+// A leader is removed while its applier lags. Writes follow the change in the log, and the
+// replica is discarded before their results arrive.
 func TestEveryRequestIsAnsweredWhenAReplicaIsDiscarded(t *testing.T) {
 	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	h := a.replicas[1].running

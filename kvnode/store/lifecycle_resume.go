@@ -172,7 +172,7 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 	if s.config.Suspect != nil {
 		return nil, fmt.Errorf("the state on the disk is older than what was synced: %w", s.config.Suspect)
 	}
-	kept, ok := recovery.Kept[peer]
+	kept, ok := recovery.Persisted[peer]
 	if !ok {
 		return nil, fmt.Errorf("its log in %s is gone: %w", s.config.LogDir, whyLost(recovery, peer))
 	}
@@ -228,18 +228,18 @@ func (s *Store) recordResumed(rows []*localpb.Replica, k replicaRecords) error {
 // beginSegments writes the logs into new files, records them in the manifest, and only then
 // removes the old files. No message is sent before it returns.
 func (s *Store) beginSegments() error {
-	vouch := segment.Vouch{Boot: s.config.Boot, Sequences: make([]segment.Span, len(s.workers))}
+	manifest := segment.Manifest{Boot: s.config.Boot, Sequences: make([]segment.Span, len(s.workers))}
 	for i, w := range s.workers {
 		writer, err := s.config.Segments.Begin(i, w.images())
 		if err != nil {
 			return fmt.Errorf("begin the log in %s: %w", s.config.LogDir, err)
 		}
 		w.logs.writer = writer
-		vouch.Sequences[i] = writer.Span()
+		manifest.Sequences[i] = writer.Span()
 	}
 	b := s.config.Engine.NewBatch()
 	defer b.Release()
-	putManifest(b, vouch)
+	putManifest(b, manifest)
 	s.config.Local.putResumed(b)
 	if err := s.config.Local.dropTails(b); err != nil {
 		return fmt.Errorf("delete the saved log tails: %w", err)
@@ -248,11 +248,11 @@ func (s *Store) beginSegments() error {
 		return fmt.Errorf("record the files of the log: %w", err)
 	}
 	for i, w := range s.workers {
-		if err := w.logs.writer.Vouched(vouch.Sequences[i]); err != nil {
+		if err := w.logs.writer.ConfirmSpan(manifest.Sequences[i]); err != nil {
 			return err
 		}
 	}
-	s.recorder.manifest = vouch
+	s.recorder.manifest = manifest
 	// The state that the previous boot applied may not be synced.
 	s.syncNow.notify()
 	return s.config.Segments.Sweep()

@@ -81,7 +81,7 @@ func (c *cluster) awaitVoters() {
 }
 
 // The stores lose their logs in turn, many times. Only replica IDs change.
-func TestLogsMayBeLostAgainAndAgain(t *testing.T) {
+func TestRepeatedLogLossLosesNoData(t *testing.T) {
 	c := newCluster(t, 2)
 	for round := range 6 {
 		c.ask(uint64(round%2+1), putCall(fmt.Sprint("key", round), "v"))
@@ -108,7 +108,7 @@ func TestOrphanedSpaceIsDropped(t *testing.T) {
 	}
 }
 
-func TestANewerFormatIsRefusedByName(t *testing.T) {
+func TestNewerFormatIsReportedAsNewer(t *testing.T) {
 	e := mem.New(mem.Options{})
 	b := e.NewBatch()
 	put(b, numberedKey(replicaPrefix, 1), &localpb.Replica{Format: localFormat + 1})
@@ -168,9 +168,9 @@ func TestEveryRequestIsAnsweredWhenTheStoreStops(t *testing.T) {
 	}
 }
 
-// A store that dies at every start, before its files count, leaves those of its
-// last start behind and no more: else it would fill the memory of its machine.
-func TestAStoreThatDiesAtEveryStartDoesNotFillItsFileSystem(t *testing.T) {
+// A store that always crashes before it writes the manifest leaves only the files of its last
+// start. Otherwise it would exhaust the machine's memory.
+func TestCrashLoopDoesNotFillTheFileSystem(t *testing.T) {
 	c := newCluster(t, 2)
 	for i := range 10 {
 		c.ask(uint64(i%2+1), putCall(fmt.Sprint("key", i), "v"))

@@ -112,7 +112,7 @@ func TestSealedReplicaReportsAndStaysStopped(t *testing.T) {
 
 // One store applies and acknowledges a write, then all lose their logs. Recovery must start
 // from that store's state.
-func TestAWriteThatOnlyOneStoreHasAppliedIsKept(t *testing.T) {
+func TestRecoveryPreservesAWriteAppliedByOneStore(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
 	c.eventually("all have applied", func() bool {
@@ -252,8 +252,8 @@ func (c *cluster) vote(e *mem.Engine) *localpb.Vote {
 	return v
 }
 
-// A write is committed and on its way to the applier when the replica is sealed.
-// What the store tells must include it, for its client will be answered.
+// A committed write is queued for the applier when the replica is sealed. It will be
+// acknowledged, so the report must include it.
 func TestSealReportIncludesQueuedApplies(t *testing.T) {
 	a := newSingleStore(t, 1, 64<<20, 8<<20)
 	a.put(1, "k", 1)

@@ -118,15 +118,15 @@ func (s *Store) syncDisk() error {
 }
 
 // logFromTail rebuilds a replica's log from its saved tail.
-func logFromTail(row *localpb.Replica, tail *localpb.Tail, state shard.State) (raftlog.Kept, error) {
+func logFromTail(row *localpb.Replica, tail *localpb.Tail, state shard.State) (raftlog.Persisted, error) {
 	at := raftlog.Position{Index: tail.AppliedIndex, Term: tail.AppliedTerm}
 	switch {
 	case tail.Peer != row.Peer:
-		return raftlog.Kept{}, fmt.Errorf("the saved log tail belongs to replica %v", ident.PeerID(tail.Peer))
+		return raftlog.Persisted{}, fmt.Errorf("the saved log tail belongs to replica %v", ident.PeerID(tail.Peer))
 	case at != state.Applied:
-		return raftlog.Kept{}, fmt.Errorf("the saved log tail starts after %v, but the applied state is at %v", at, state.Applied)
+		return raftlog.Persisted{}, fmt.Errorf("the saved log tail starts after %v, but the applied state is at %v", at, state.Applied)
 	}
-	kept := raftlog.Kept{
+	kept := raftlog.Persisted{
 		Shard: ident.ShardID(row.Shard.Id), Generation: tail.Generation, Peer: ident.PeerID(tail.Peer),
 		Base:      at,
 		HardState: raftpb.HardState{Term: tail.Term, Vote: tail.Vote, Commit: tail.Commit},
@@ -147,7 +147,7 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 	}
 	for _, row := range rows {
 		tail := tails[ident.ShardID(row.Shard.Id)]
-		if _, kept := recovery.Kept[ident.PeerID(row.Peer)]; kept || tail == nil || row.State != localpb.ReplicaState_REPLICA_STATE_RUNNING {
+		if _, kept := recovery.Persisted[ident.PeerID(row.Peer)]; kept || tail == nil || row.State != localpb.ReplicaState_REPLICA_STATE_RUNNING {
 			continue
 		}
 		state, err := s.loadState(engine.Space(row.Space))
@@ -157,7 +157,7 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 		if kept, err := logFromTail(row, tail, state); err != nil {
 			recovery.Lost[ident.PeerID(row.Peer)] = err
 		} else {
-			recovery.Kept[kept.Peer] = kept
+			recovery.Persisted[kept.Peer] = kept
 		}
 	}
 	return nil

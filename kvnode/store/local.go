@@ -281,12 +281,12 @@ func (l *Local) dropTails(b engine.Batch) error {
 }
 
 // manifest reads the list of valid segment files, empty if there is none.
-func (l *Local) manifest() (segment.Vouch, error) {
+func (l *Local) manifest() (segment.Manifest, error) {
 	value, ok, err := l.view.Get(segmentsKey)
 	if err != nil || !ok {
-		return segment.Vouch{}, err
+		return segment.Manifest{}, err
 	}
-	v, err := segment.DecodeVouch(value)
+	v, err := segment.DecodeManifest(value)
 	if err != nil {
 		return v, fmt.Errorf("the manifest of the log files: %w", err)
 	}

@@ -65,7 +65,7 @@ func (w *worker) maintainLogs() {
 	w.compact()
 	w.writeTombstones()
 	w.freeOldest()
-	span, changed, err := w.logs.writer.Tend()
+	span, changed, err := w.logs.writer.PrepareRotation()
 	w.logs.errors.set(addFile, err)
 	if changed {
 		w.whenPersisted(spanWritten{span})

@@ -74,11 +74,11 @@ func refusal(r *Request, why shard.Refusal) *kvpb.ErrorDetail {
 		d.Shard, d.NowMs = uint64(r.shard()), r.hosted.time.Load()
 		return d
 	case shard.BatchTooLarge:
-		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the values that the batch makes would exceed %d bytes", command.MaxMade)
+		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the values that the batch makes would exceed %d bytes", command.MaxOutput)
 	case shard.AboveLevel:
 		return aboveLevel(r.hosted, r.proposal.Command.Level())
 	case shard.EntryBudgetExceeded:
-		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "those who wrote at the same time made values of %d MiB: send it again", command.MaxMade>>20)
+		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "those who wrote at the same time made values of %d MiB: send it again", command.MaxOutput>>20)
 	}
 	return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the value would exceed %d bytes", command.MaxValue)
 }

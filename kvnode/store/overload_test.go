@@ -137,7 +137,7 @@ func TestRequestDoesNotRetainItsResponse(t *testing.T) {
 }
 
 // A caller without room for a large value gets its length.
-func TestAValueThatIsTooLongIsLeftOut(t *testing.T) {
+func TestOversizedValueIsOmitted(t *testing.T) {
 	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	a.put(1, "k", 1000)
 	a.runUntilIdle()
@@ -183,9 +183,8 @@ func TestAGetWaitsForOnePageAtMost(t *testing.T) {
 	}
 }
 
-// More waits for the applier than it takes at once, and a shard whose only run
-// met the full queue hears of no other event of its own.
-func TestEveryShardIsAppliedThoughTheApplierWasFull(t *testing.T) {
+// A shard whose only run found the queue full gets no further event to trigger a retry.
+func TestEveryShardIsAppliedAfterTheApplyQueueWasFull(t *testing.T) {
 	const shards = 12
 	a := newSingleStore(t, shards, 512<<20, 200<<20)
 	var keys []string
@@ -197,8 +196,8 @@ func TestEveryShardIsAppliedThoughTheApplierWasFull(t *testing.T) {
 	a.wantAnswers(keys...)
 }
 
-// More is asked for in one turn than the log could ever hold at once.
-func TestATurnNeverAsksForMoreThanItsLogCanHold(t *testing.T) {
+// The requests of one turn are larger than the whole log.
+func TestTurnNeverExceedsTheLogCapacity(t *testing.T) {
 	const shards = 20
 	a := newSingleStore(t, shards, 66<<20, 1<<20)
 	var keys []string
@@ -220,9 +219,9 @@ func TestATurnNeverAsksForMoreThanItsLogCanHold(t *testing.T) {
 	a.wantAnswers("later")
 }
 
-// A worker that had no turn for many ticks was not able to act in them, so they
-// must not count against its peers.
-func TestTicksThatABusyWorkerMissedAreLost(t *testing.T) {
+// A worker could not act during the ticks that it missed, so they must not count towards its
+// peers' timeouts.
+func TestBusyWorkerSkipsMissedTicks(t *testing.T) {
 	a := newSingleStore(t, 1, 66<<20, 1<<20)
 	w := a.workers[0]
 	before := w.ticks
@@ -235,9 +234,8 @@ func TestTicksThatABusyWorkerMissedAreLost(t *testing.T) {
 	}
 }
 
-// The store stops at an entry of a later format. What it had in hand must not
-// reach the engine by another shard's batch: after the restart it is applied
-// again.
+// The store stops at an entry of a later format. Its pending writes must not reach the engine
+// in another shard's batch, because a restart applies them again.
 func TestNothingIsAppliedAfterAFault(t *testing.T) {
 	e := mem.New(mem.Options{})
 	var faults []error

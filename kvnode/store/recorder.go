@@ -16,7 +16,7 @@ type recorder struct {
 	records mailbox[record]
 
 	// Owned by the loop.
-	manifest segment.Vouch
+	manifest segment.Manifest
 	spare    []record
 }
 
@@ -111,7 +111,7 @@ func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }
 type spanRecorded struct{ span segment.Span }
 
 func (e spanRecorded) handle(w *worker) {
-	w.logs.errors.set(removeFiles, w.logs.writer.Vouched(e.span))
+	w.logs.errors.set(removeFiles, w.logs.writer.ConfirmSpan(e.span))
 }
 
-func putManifest(b engine.Batch, v segment.Vouch) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }
+func putManifest(b engine.Batch, v segment.Manifest) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }

@@ -159,9 +159,8 @@ func TestAFollowerBehindAllLogsGetsASnapshot(t *testing.T) {
 	})
 }
 
-// For a while there are two states of the replica, on a store that has as many
-// replicas as it may.
-func TestAStoreThatIsFullGetsASnapshot(t *testing.T) {
+// During the install the replica needs a second space, beyond the store's limit.
+func TestStoreAtItsReplicaLimitGetsASnapshot(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) { c.retain, c.spaces = keepLittle, 1 })
 	away, e := c.leaveBehind()
 	c.start(away, e)
@@ -233,8 +232,8 @@ func TestInstallSurvivesACrashAtAnyStep(t *testing.T) {
 	}
 }
 
-// A sender that has no room says so, and raft hears of it and asks again.
-func TestASnapshotThatCannotBeSentIsAskedForAgain(t *testing.T) {
+// A sender at its limit reports a failure, and Raft requests the snapshot again.
+func TestUnsentSnapshotIsRetried(t *testing.T) {
 	c := newClusterThatKeeps(t, 1, keepLittle)
 	away, e := c.leaveBehind()
 	c.refuse.Store(5)

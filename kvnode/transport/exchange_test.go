@@ -53,8 +53,8 @@ func TestOneSendIsOneFrame(t *testing.T) {
 	}
 }
 
-// What many turns hand over while nothing can leave travels together.
-func TestMessagesGatherWhileTheStreamIsBusy(t *testing.T) {
+// Messages of many turns are sent together once the stream is free.
+func TestMessagesAreBatchedWhileTheStreamIsBusy(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	one.knows(two)
 	for i := range uint64(100) {
@@ -72,7 +72,7 @@ func TestMessagesGatherWhileTheStreamIsBusy(t *testing.T) {
 	}
 }
 
-func TestFramesAreCutAtTheirBound(t *testing.T) {
+func TestFramesAreSplitAtTheSizeLimit(t *testing.T) {
 	one, two := start(t, 1, func(c *transport.Config) { c.FrameBytes = 10_000 }), start(t, 2)
 	one.knows(two)
 	one.welcomed(t, two)
@@ -190,9 +190,8 @@ func TestMessagesForAStoreWithoutAddressAreDropped(t *testing.T) {
 	}
 }
 
-// Only Raft's conversation between stores crosses the wire, and a store speaks
-// only for its own replicas and only to those of the receiver.
-func TestWhatAReceiverDrops(t *testing.T) {
+// A message must be from a replica on the sending store to one on the receiving store.
+func TestReceiverDropsMisaddressedMessages(t *testing.T) {
 	one, two := start(t, 1), start(t, 2)
 	one.knows(two)
 	one.welcomed(t, two)
@@ -229,7 +228,7 @@ func TestAReceiverDropsForwardedMessages(t *testing.T) {
 	}
 }
 
-func TestASenderKeepsLocalMessagesToItself(t *testing.T) {
+func TestLocalMessagesAreNotSent(t *testing.T) {
 	one, two := start(t, 1), start(t, 2)
 	one.knows(two)
 	one.welcomed(t, two)

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// What outbound writes is the frame of peer.proto, byte for byte as large as
-// it said, and inbound reads it back.
-func TestFramesAreThoseOfTheContract(t *testing.T) {
+// outbound writes the frame of peer.proto at exactly the predicted size, and inbound reads it
+// back.
+func TestFramesMatchTheProtoEncoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sent := rapid.SliceOfN(anyEnvelope(), 0, 20).Draw(t, "envelopes")
 		data := marshal(t, sent)
@@ -52,8 +52,8 @@ func TestFramesAreThoseOfTheContract(t *testing.T) {
 	})
 }
 
-// A frame read keeps nothing of the buffer, which goes back to a pool.
-func TestFramesReadDoNotAlias(t *testing.T) {
+// The buffer returns to a pool after decoding.
+func TestDecodedFramesDoNotAliasTheBuffer(t *testing.T) {
 	data := marshal(t, []Envelope{appending(1, []byte("precious"))})
 	var got inbound
 	if err := got.UnmarshalVT(data); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-func TestStoresLearnEachOthersLives(t *testing.T) {
+func TestStoresLearnEachOthersBoots(t *testing.T) {
 	one, two := start(t, 1, boot(3, 33)), start(t, 2, boot(5, 55))
 	one.knows(two)
 
@@ -94,7 +94,7 @@ func TestAnotherStoreAtTheAddress(t *testing.T) {
 	}
 }
 
-// A copy of store 1's directory that calls store 1 itself is told so.
+// A process started from a copy of store 1's directory connects to store 1 and is refused.
 func TestTwoProcessesOfOneStore(t *testing.T) {
 	one := start(t, 1)
 	conversation := talk(t, one, &peerpb.Hello{Format: 1, Cluster: uint64(cluster), Store: 1, Boot: 1, Nonce: 99, ToStore: 1})
@@ -102,7 +102,7 @@ func TestTwoProcessesOfOneStore(t *testing.T) {
 	wantRefusal(t, err, peerpb.Refusal_REFUSAL_WRONG_STORE)
 }
 
-func TestANewerFormatIsRefusedByName(t *testing.T) {
+func TestNewerFormatIsReportedAsNewer(t *testing.T) {
 	two := start(t, 2)
 	conversation := talk(t, two, &peerpb.Hello{Format: 2, Cluster: uint64(cluster), Store: 1, Boot: 1, Nonce: 1, ToStore: 2})
 	_, err := conversation.Recv()
@@ -133,9 +133,8 @@ func TestAHelloWithoutAValidIdentityIsRefused(t *testing.T) {
 	}
 }
 
-// A store that answers under another's address, or from an older life than
-// one that was seen, is not spoken to, though it would listen.
-func TestTheWelcomeIsJudgedToo(t *testing.T) {
+// The dialing store validates its peer too, even if the peer accepts the stream.
+func TestWelcomeFromAStaleBootIsRefused(t *testing.T) {
 	one := start(t, 1, func(c *transport.Config) {
 		c.Known = map[ident.StoreID]transport.Life{2: {Boot: 4, Nonce: 4}}
 	})
@@ -168,7 +167,7 @@ func (impostor) Deliver(stream grpc.BidiStreamingServer[peerpb.Frame, peerpb.Wel
 	return nil
 }
 
-func TestAnImpostorIsNotSpokenTo(t *testing.T) {
+func TestWelcomeFromTheWrongStoreIsRefused(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	hops := hop.NewServer()
 	peerpb.RegisterPeersServer(hops, impostor{})
@@ -184,8 +183,7 @@ func TestAnImpostorIsNotSpokenTo(t *testing.T) {
 	}
 }
 
-// A life that could not be remembered is not welcomed: after a restart it
-// would have been forgotten.
+// A peer's boot must be persisted first, or a restart would lose it.
 func TestAHandshakeFailsIfTheBootCannotBePersisted(t *testing.T) {
 	one, two := start(t, 1), newNode(t, 2)
 	two.host.forget = errors.New("disk full")
@@ -200,16 +198,14 @@ func TestAHandshakeFailsIfTheBootCannotBePersisted(t *testing.T) {
 	one.welcomed(t, two)
 }
 
-// A stream that says nothing is not kept.
-func TestASilentStreamEnds(t *testing.T) {
+func TestStreamWithoutAHelloTimesOut(t *testing.T) {
 	two := start(t, 2, func(c *transport.Config) { c.HandshakeTimeout = 1 })
 	if _, err := open(t, two).Recv(); status.Code(err) != codes.DeadlineExceeded {
 		t.Fatalf("the stream ended with %v", err)
 	}
 }
 
-// A store that listens and never answers is given up.
-func TestASilentStoreIsGivenUp(t *testing.T) {
+func TestHandshakeWithAnUnresponsiveStoreTimesOut(t *testing.T) {
 	one := start(t, 1, func(c *transport.Config) { c.HandshakeTimeout = 1 })
 	two := newNode(t, 2)
 	one.knows(two)
@@ -238,7 +234,7 @@ func TestGarbageEndsTheStream(t *testing.T) {
 	}
 }
 
-func TestConfigsThatCannotWork(t *testing.T) {
+func TestInvalidConfigsAreRefused(t *testing.T) {
 	whole := transport.Config{Cluster: 1, Store: 1, Life: transport.Life{Boot: 1}, Host: newHost()}
 	for name, spoil := range map[string]configure{
 		"cluster":   func(c *transport.Config) { c.Cluster = 0 },

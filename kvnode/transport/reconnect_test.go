@@ -35,7 +35,7 @@ func TestAPeerRestartsWithAHigherBoot(t *testing.T) {
 	}
 }
 
-// After a later life, the former one is refused, be it a sender or a receiver.
+// Once a later boot is known, the earlier one is refused as sender and as receiver.
 func TestAStaleBootIsRefused(t *testing.T) {
 	one, two := start(t, 1), start(t, 2, boot(2, 20))
 	two.knows(one)
@@ -51,7 +51,7 @@ func TestAStaleBootIsRefused(t *testing.T) {
 	}
 }
 
-// While a store is away its messages are dropped, not kept for its next life.
+// Messages for a store that is down are not queued for its next boot.
 func TestMessagesForAnAbsentStoreAreDropped(t *testing.T) {
 	one, two := start(t, 1, func(c *transport.Config) { c.ReconnectMin, c.ReconnectMax = 1<<40, 1<<40 }), start(t, 2)
 	one.knows(two)
@@ -75,7 +75,7 @@ func TestMessagesForAnAbsentStoreAreDropped(t *testing.T) {
 	}
 }
 
-func TestAStoreMoves(t *testing.T) {
+func TestStoreChangesItsAddress(t *testing.T) {
 	one, old := start(t, 1), start(t, 2, boot(1, 10))
 	one.knows(old)
 	one.welcomed(t, old)
@@ -134,9 +134,9 @@ func TestTheNewestStreamWins(t *testing.T) {
 	}
 }
 
-// The second stream is not read before what the first brought is delivered:
-// the host is never called twice at once for one store.
-func TestStreamsOfAStoreTakeTurns(t *testing.T) {
+// The second stream is read only after the first has delivered its messages, so the host is
+// never called concurrently for one store.
+func TestStreamsOfOneStoreDeliverSerially(t *testing.T) {
 	two := newNode(t, 2)
 	two.host.gate = make(chan struct{})
 	two.serve()
@@ -173,8 +173,8 @@ func TestStreamsOfAStoreTakeTurns(t *testing.T) {
 	}
 }
 
-// Stores that know each other talk both ways on a stream each.
-func TestThreeStoresAllSpeak(t *testing.T) {
+// Each pair of stores uses one stream per direction.
+func TestThreeStoresExchangeMessages(t *testing.T) {
 	nodes := []*node{start(t, 1), start(t, 2), start(t, 3)}
 	for _, n := range nodes {
 		n.knows(nodes...)
@@ -199,7 +199,7 @@ func TestThreeStoresAllSpeak(t *testing.T) {
 	}
 }
 
-// When Close returns, the host is left alone.
+// The host is not called after Close returns.
 func TestCloseWaitsForTheHost(t *testing.T) {
 	two := newNode(t, 2)
 	two.host.gate = make(chan struct{})

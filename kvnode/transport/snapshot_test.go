@@ -27,7 +27,7 @@ func send(t *testing.T, one, two *node, chunks int) (*peerpb.SnapshotReceived, e
 	return s.Finish()
 }
 
-func TestASnapshotTravelsBesideTheMessages(t *testing.T) {
+func TestSnapshotIsSentAlongsideMessages(t *testing.T) {
 	one, two := start(t, 1), start(t, 2)
 	one.knows(two)
 	answer, err := send(t, one, two, 40)
@@ -39,8 +39,8 @@ func TestASnapshotTravelsBesideTheMessages(t *testing.T) {
 	}
 }
 
-// Who may not send messages may not send snapshots either.
-func TestASnapshotOfAStaleLifeIsRefused(t *testing.T) {
+// Snapshots pass the same identity check as messages.
+func TestSnapshotFromAStaleBootIsRefused(t *testing.T) {
 	one := start(t, 1, boot(7, 77))
 	two := start(t, 2, func(c *transport.Config) {
 		c.Known = map[ident.StoreID]transport.Life{1: {Boot: 8, Nonce: 88}}
@@ -67,9 +67,8 @@ func TestASnapshotEndsWithItsSender(t *testing.T) {
 	two.stop() // does not wait for it
 }
 
-// A receiver that cannot go on is heard at once, however long it has been receiving:
-// the sender has others to serve.
-func TestASnapshotThatIsRefusedOnItsWayIsSentNoFurther(t *testing.T) {
+// The sender stops as soon as the receiver fails, because other snapshots are waiting.
+func TestSnapshotRefusedMidStreamStopsTheSender(t *testing.T) {
 	one, two := start(t, 1), start(t, 2)
 	two.host.refuses = 100
 	one.knows(two)

@@ -55,7 +55,7 @@ func TestUnknownOutcomesAreNotRepeatedByGenericClients(t *testing.T) {
 }
 
 // The detail survives the way through a gRPC status and through wrapping.
-func TestDetailTravels(t *testing.T) {
+func TestDetailSurvivesStatusAndWrapping(t *testing.T) {
 	sent := kvpb.Detail(kvpb.Reason_REASON_NO_QUORUM, "shard %d has no leader", 17)
 	sent.Shard = 17
 	err := kvpb.Error(sent)
@@ -76,9 +76,8 @@ func TestDetailTravels(t *testing.T) {
 	}
 }
 
-// A newer process may send a reason that this build lacks. Only an unknown
-// outcome is safe to believe then.
-func TestReasonFromTheFuture(t *testing.T) {
+// A newer process may send a reason that this build lacks. The outcome is then unknown.
+func TestUnknownReasonMeansUnknownOutcome(t *testing.T) {
 	if row := kvpb.RowOf(999); row.Kind != kvpb.Kind_KIND_UNKNOWN {
 		t.Fatalf("reason 999 is %v", row.Kind)
 	}

@@ -37,7 +37,7 @@ func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted
 		// If a shard rejects the call as too old, start a new one. Deleting a key twice is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW
 		if failed.nowMs != 0 {
-			calls.Heed(failed.nowMs)
+			calls.SyncClock(failed.nowMs)
 		}
 		if !old && !resumable(failed) || !backOff(ctx, attempt, d.deadline(ctx)) {
 			return d.deleted, d.finalError(failed)

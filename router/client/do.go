@@ -63,7 +63,7 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 // syncClock adopts a store's time. With a lagging clock, later writes would also look expired.
 func (c *Client) syncClock(e *Error) {
 	if e.nowMs != 0 && c.session != nil {
-		c.session.Heed(e.nowMs)
+		c.session.SyncClock(e.nowMs)
 	}
 }
 

@@ -45,7 +45,7 @@ func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KV
 	p.router = e
 	ctx, cancel := context.WithCancelCause(ctx)
 	alive := func(ctx context.Context) error { return check(ctx, e.conn) }
-	go func() { cancel(callstream.Mind(ctx, alive, &p.heard, func() bool { return true })) }()
+	go func() { cancel(callstream.WatchHealth(ctx, alive, &p.heard, func() bool { return true })) }()
 	return ctx, kvpb.NewKVClient(e.conn), func() { cancel(nil) }
 }
 

@@ -31,10 +31,10 @@ func newMeter(r prometheus.Registerer) *meter {
 }
 
 // watch counts the connections that were turned away.
-func (m *meter) watch(r prometheus.Registerer, c *listen.Crowd) {
+func (m *meter) watch(r prometheus.Registerer, c *listen.Limited) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "miruvor_router_http_connections_turned_away_total", Help: "HTTP connections rejected at --http-max-clients.",
-	}, func() float64 { return float64(c.TurnedAway()) }))
+	}, func() float64 { return float64(c.Rejected()) }))
 }
 
 // count serves a route and counts the answer.

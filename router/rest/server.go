@@ -29,10 +29,10 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	crowd := listen.Limit(l, c.MaxClients)
-	h.meter.watch(c.Metrics, crowd)
+	limited := listen.Limit(l, c.MaxClients)
+	h.meter.watch(c.Metrics, limited)
 	return &Server{
-		listener: crowd,
+		listener: limited,
 		secure:   c.TLS != nil,
 		http: &http.Server{
 			Handler:           h,

@@ -105,7 +105,7 @@ func decode(entry []byte) (Header, []Command, error) {
 	return h, commands, d.Err()
 }
 
-func TestWhatWasEncodedIsDecoded(t *testing.T) {
+func TestEntriesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := Header{
 			Proposer: ident.PeerID(rapid.Uint64().Draw(t, "proposer")),
@@ -153,7 +153,7 @@ func normal(c Command) Command {
 	return c
 }
 
-func TestEntriesThatMustNotBeApplied(t *testing.T) {
+func TestInvalidEntriesAreRejected(t *testing.T) {
 	good := encode(Header{Proposer: 1, First: 1, Time: 1}, []Command{{Kind: Put, Key: []byte("k"), Value: []byte("v")}})
 	newer := bytes.Clone(good)
 	newer[0] = Format + 1
@@ -174,7 +174,7 @@ func TestEntriesThatMustNotBeApplied(t *testing.T) {
 	}
 }
 
-// What the first format said it still says, and no more than it could.
+// Entries of the first format keep their meaning and cannot use later features.
 func TestTheFirstFormatIsRead(t *testing.T) {
 	commands := []Command{
 		{Kind: Put, Key: []byte("k"), Value: []byte("v"), Condition: Condition{Guard: IfVersion, Version: 9}, ReturnPrevious: true},

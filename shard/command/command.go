@@ -22,9 +22,9 @@ const (
 	// MaxBatch and MaxBatchBytes bound the writes of a Batch.
 	MaxBatch      = 1024
 	MaxBatchBytes = 8 << 20
-	// MaxMade bounds the value bytes that a Batch writes. Once an entry reaches it, its remaining
-	// MayMakeMore commands are refused and must be retried.
-	MaxMade = 128 << 20
+	// MaxOutput bounds the value bytes that a Batch writes. Once an entry reaches it, its remaining
+	// MayAmplify commands are refused and must be retried.
+	MaxOutput = 128 << 20
 	// MaxDeletes bounds what one DeleteRange removes.
 	MaxDeletes = 1024
 	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
@@ -137,9 +137,9 @@ func (c *Command) Reads() bool {
 	return c.Kind != Put || c.Condition.Guard != Unguarded || c.ReturnPrevious || c.Expiry.Lifetime != Forever
 }
 
-// MayMakeMore reports whether the command may write or return far more bytes than it carries,
+// MayAmplify reports whether the command may write or return far more bytes than it carries,
 // namely the key's previous value.
-func (c *Command) MayMakeMore() bool {
+func (c *Command) MayAmplify() bool {
 	switch c.Kind {
 	case Reap, Tick, DeleteRange:
 		return false

@@ -32,9 +32,8 @@ func TestHashVectors(t *testing.T) {
 	}
 }
 
-// Keys that are handed over from anywhere in memory, at any alignment, hash the
-// same: an earlier library read its input through a bare address.
-func TestHashDoesNotDependOnWhereTheKeyLies(t *testing.T) {
+// A key has the same hash at any memory alignment.
+func TestHashDoesNotDependOnAlignment(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.SliceOfN(rapid.Byte(), 0, 64).Draw(t, "key")
 		offset := rapid.IntRange(0, 8).Draw(t, "offset")
@@ -138,9 +137,8 @@ func TestFind(t *testing.T) {
 	})
 }
 
-// A cover with a gap, an overlap or an empty range is refused, and the error
-// names the shard.
-func TestNewTableRefusesWhatIsNoCover(t *testing.T) {
+// A gap, an overlap or an empty range is rejected, and the error names the shard.
+func TestNewTableRejectsInvalidRanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawCover(t)
 		i := rapid.IntRange(0, len(all)-1).Draw(t, "which")

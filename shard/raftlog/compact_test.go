@@ -50,7 +50,7 @@ func TestCompactionStopsAtTheAppliedIndex(t *testing.T) {
 	}
 }
 
-// Forgotten entries give their memory back, not only their place in the slice.
+// Compaction releases the entries' data as well as their slots in the slice.
 func TestCompactionFreesMemory(t *testing.T) {
 	l := long(1001)
 	l.Compact(991)
@@ -62,10 +62,10 @@ func TestCompactionFreesMemory(t *testing.T) {
 	}
 }
 
-// A restored log does not write into the array that it was given a part of.
-func TestARestoredLogLeavesTheRestAlone(t *testing.T) {
+// An append must not use the spare capacity of the slice passed to Restore.
+func TestRestoredLogDoesNotOverwriteTheCallersArray(t *testing.T) {
 	array := []raftpb.Entry{{Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1, Data: []byte("other's")}}
-	l, err := Restore(Kept{Peer: 9, Base: Position{1, 1}, HardState: raftpb.HardState{Term: 1, Commit: 1}, Entries: array[:2]},
+	l, err := Restore(Persisted{Peer: 9, Base: Position{1, 1}, HardState: raftpb.HardState{Term: 1, Commit: 1}, Entries: array[:2]},
 		Position{1, 1}, raftpb.ConfState{}, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -28,13 +28,12 @@ func acknowledgedByTwo(t *testing.T) *group {
 	return g
 }
 
-// A replica that lost its log and goes on under its name loses a write that
-// was acknowledged, although its term and vote were kept and never more than
-// one process was down: lose the log, lose the name.
-func TestContractAForgottenLogLosesAWrite(t *testing.T) {
+// A replica that keeps its ID after a log loss loses an acknowledged write, even with term and
+// vote persisted and at most one process down. It must rejoin with a new ID.
+func TestContractReusingAnIDAfterLogLossLosesAWrite(t *testing.T) {
 	g := acknowledgedByTwo(t)
 	former := g.members[2]
-	forgetful := raftlog.Kept{Base: former.at, HardState: former.store.HardState()}
+	forgetful := raftlog.Persisted{Base: former.at, HardState: former.store.HardState()}
 	forgetful.HardState.Commit = former.at.Index
 	g.resume(2, former.at, former.conf, forgetful)
 	g.kill(1)
@@ -47,7 +46,7 @@ func TestContractAForgottenLogLosesAWrite(t *testing.T) {
 
 // In the same scenario a new ID saves the write: its votes do not count, so there is no leader
 // until the group is recovered from what 1 has applied.
-func TestContractAFreshNameCannotElect(t *testing.T) {
+func TestContractANewReplicaIDCannotElect(t *testing.T) {
 	g := acknowledgedByTwo(t)
 	former := g.members[2]
 	g.kill(1, 2)
@@ -59,9 +58,9 @@ func TestContractAFreshNameCannotElect(t *testing.T) {
 	}
 }
 
-// A leader never lowers what it believes a peer to hold. A heartbeat then
-// commits behind the log of a peer that forgot, which panics.
-func TestContractHeartbeatsPanicAForgottenLog(t *testing.T) {
+// A leader never lowers a peer's match index. After a log loss, a heartbeat commits beyond the
+// peer's last index, which panics.
+func TestContractHeartbeatPanicsAfterLogLoss(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	g.elect(1)
 	at := g.members[2].at
@@ -73,9 +72,9 @@ func TestContractHeartbeatsPanicAForgottenLog(t *testing.T) {
 	}
 }
 
-// Without heartbeats the same peer stays behind for good: its rejections are
-// ignored, and answered at the speed of the network.
-func TestContractAForgottenLogIsNeverFilled(t *testing.T) {
+// Without heartbeats the same peer never catches up: the leader ignores its rejections and
+// resends in a tight loop.
+func TestContractPeerNeverCatchesUpAfterLogLoss(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	g.elect(1)
 	at := g.members[2].at
@@ -96,7 +95,7 @@ func TestContractAForgottenLogIsNeverFilled(t *testing.T) {
 
 // Non-members vote when asked. Elections are safe because the candidate counts only the
 // members it knows.
-func TestContractVotesOfStrangersDoNotCount(t *testing.T) {
+func TestContractVotesOfNonMembersDoNotCount(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	stranger := g.join(99, raftlog.Position{Index: 1, Term: 1}, 1, 2, 3)
 	stranger.step(raftpb.Message{Type: raftpb.MsgVote, From: 1, To: 99, Term: 5, Index: 9, LogTerm: 4})
@@ -110,7 +109,7 @@ func TestContractVotesOfStrangersDoNotCount(t *testing.T) {
 }
 
 // A replica that is not in its own configuration does not campaign.
-func TestContractAFreshNameDoesNotCampaign(t *testing.T) {
+func TestContractANewReplicaIDDoesNotCampaign(t *testing.T) {
 	g := empty(t)
 	fresh := g.join(22, raftlog.Position{Index: 7, Term: 3}, 1, 2, 3)
 	g.tick(100, 22)
@@ -143,10 +142,9 @@ func TestContractTermsMayStartAtAFloor(t *testing.T) {
 	}
 }
 
-// A replica that resumes under its name knows no leader and votes at once,
-// although its former life promised the leader silence: votes must be held
-// after a resume as long as leases are possible.
-func TestContractAResumedReplicaForgetsItsPromise(t *testing.T) {
+// A restarted replica knows no leader and votes at once, despite its earlier promise. It must
+// withhold votes while a lease may still be valid.
+func TestContractRestartLosesTheLeasePromise(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	g.drop = func(m raftpb.Message) bool { return m.From == 1 && m.To == 3 }
@@ -164,8 +162,8 @@ func TestContractAResumedReplicaForgetsItsPromise(t *testing.T) {
 	g.successor(9, 2, 3) // one tick less than the election timeout
 }
 
-// The last acknowledgement of a dead replica may still commit an entry. So
-// what a living leader reports of itself is no seal: it may go on.
+// The last acknowledgement of a dead replica may still commit an entry, so a running leader's
+// report cannot replace a seal.
 func TestContractALateAcknowledgementCommits(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
@@ -218,9 +216,9 @@ func TestContractAnUnappliedChangeForbidsCampaigning(t *testing.T) {
 	}
 }
 
-// A follower that has just heard its leader ignores a candidate, until it hears
-// of a later term from anybody: here an old request of its own is answered.
-func TestContractNewsOfALaterTermBreaksAPromise(t *testing.T) {
+// A follower with a live leader ignores candidates until any message carries a higher term:
+// here a response to its own old request.
+func TestContractAHigherTermBreaksTheLeasePromise(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	g.elect(1)
 	term := g.members[1].node.BasicStatus().Term

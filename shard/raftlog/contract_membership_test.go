@@ -48,9 +48,9 @@ func TestContractTwoOfFiveAreReplacedAtOnce(t *testing.T) {
 	}
 }
 
-// A replacement is finished when every live voter has applied it, not when
-// the leader has: a follower that does not know it needs the old majority.
-func TestContractAReplacementEndsWhenFollowersKnow(t *testing.T) {
+// A replacement is finished only when every live voter has applied it. Until then a follower
+// needs the old majority.
+func TestContractAReplacementEndsWhenFollowersApplyIt(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	g.kill(2)
@@ -85,9 +85,8 @@ func TestContractAChangeIsDroppedSilently(t *testing.T) {
 	}
 }
 
-// A new leader drops changes in the same way until it has applied all that it
-// found in its log.
-func TestContractANewLeaderChangesNothingBeforeItApplied(t *testing.T) {
+// A new leader also drops changes until it has applied the entries that it inherited.
+func TestContractANewLeaderDropsChangesUntilItsLogIsApplied(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader, next := g.elect(1), g.members[2]
 	next.lazy = true
@@ -139,10 +138,9 @@ func TestContractARemovedLeaderStepsDown(t *testing.T) {
 	}
 }
 
-// A log tail must be kept together with its commit index. Without it a replica
-// may act on a configuration that all others have left, and two leaders commit
-// different entries at one index.
-func TestContractATailNeedsItsCommit(t *testing.T) {
+// A log tail must be persisted with its commit index. Otherwise a replica may use an obsolete
+// configuration, and two leaders commit different entries at one index.
+func TestContractALogTailNeedsItsCommitIndex(t *testing.T) {
 	for name, keepsCommit := range map[string]bool{"with its commit": true, "without": false} {
 		t.Run(name, func(t *testing.T) {
 			left, right := partAfterMove(t, keepsCommit)

@@ -17,9 +17,8 @@ func snapshotAt(at raftlog.Position, conf raftpb.ConfState) raftpb.Snapshot {
 // compact forgets all that the member has applied.
 func (m *member) compact() { m.store.Compact(m.at.Index) }
 
-// A follower that fell behind its leader's log gets a snapshot of the state as
-// it is now, with whom the configuration has now.
-func TestContractAFollowerBehindTheLogGetsTheStateOfNow(t *testing.T) {
+// A follower behind the leader's first index gets the current state and configuration.
+func TestContractALaggingFollowerGetsACurrentSnapshot(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	behind := g.members[3]
@@ -46,9 +45,8 @@ func TestContractAFollowerBehindTheLogGetsTheStateOfNow(t *testing.T) {
 	}
 }
 
-// A snapshot is ignored by a replica that it does not name: it must be that of
-// the current state, with the newcomer in its configuration.
-func TestContractASnapshotMustNameItsReceiver(t *testing.T) {
+// A replica ignores a snapshot whose configuration does not include it.
+func TestContractASnapshotMustListItsReceiver(t *testing.T) {
 	for name, voters := range map[string][]uint64{"without it": {1, 2, 3}, "with it": {1, 2, 22}} {
 		t.Run(name, func(t *testing.T) {
 			g := empty(t)
@@ -82,9 +80,8 @@ func TestContractAnOldSnapshotIsAnswered(t *testing.T) {
 	}
 }
 
-// A peer that a snapshot was sent to receives nothing else until somebody
-// reports how that went, if the leader has compacted meanwhile: the product
-// always reports, also when the receiver dies.
+// If the leader compacts during a snapshot, replication to the peer pauses until the result is
+// reported. The store always reports it, even if the receiver dies.
 func TestContractASnapshotNeedsAReport(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
@@ -122,8 +119,8 @@ func TestContractASnapshotNeedsAReport(t *testing.T) {
 	}
 }
 
-// No snapshot goes to a peer that gave no sign of life.
-func TestContractASilentPeerGetsNoSnapshot(t *testing.T) {
+// Only recently active peers get a snapshot.
+func TestContractAnInactivePeerGetsNoSnapshot(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	leader.store.offer = func() raftpb.Snapshot {

@@ -52,7 +52,7 @@ func TestContractAppliedBeyondCommit(t *testing.T) {
 
 // Raft never checks a message's recipient: one for the former incarnation crashes the next.
 // The caller must check.
-func TestContractMessagesForAnotherAreTaken(t *testing.T) {
+func TestContractMisaddressedMessagesAreAccepted(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	at := g.members[2].at
@@ -89,7 +89,7 @@ func TestContractProposalsAreNotDeduplicated(t *testing.T) {
 
 // Proposing writes term and index into the caller's entries: they must not be
 // shared, nor used for a second try.
-func TestContractProposalsAreWrittenTo(t *testing.T) {
+func TestContractProposingModifiesTheEntries(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	leader := g.elect(1)
 	m := raftpb.Message{Type: raftpb.MsgProp, From: 1, To: 1, Entries: []raftpb.Entry{{Data: []byte("p")}}}
@@ -99,9 +99,9 @@ func TestContractProposalsAreWrittenTo(t *testing.T) {
 	}
 }
 
-// What a Ready hands out is never modified: messages may be marshalled later
-// and by another goroutine, and entries may be kept by segments and appliers.
-func TestContractWhatIsHandedOutStaysAsItWas(t *testing.T) {
+// The contents of a Ready never change: another goroutine may marshal the messages later, and
+// segments and appliers may retain the entries.
+func TestContractReadyContentsAreImmutable(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		g := start(t, 1, 2, 3)
 		var lent []loan
@@ -133,7 +133,7 @@ func TestContractWhatIsHandedOutStaysAsItWas(t *testing.T) {
 
 // The same holds for entries that are still being written when a new leader
 // overwrites them.
-func TestContractATruncationLeavesLentEntriesAlone(t *testing.T) {
+func TestContractTruncationDoesNotModifyInflightEntries(t *testing.T) {
 	g := start(t, 1, 2, 3)
 	follower := g.members[2]
 	var lent []loan

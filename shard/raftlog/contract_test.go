@@ -107,7 +107,7 @@ func (g *group) join(id uint64, at raftlog.Position, voters ...uint64) *member {
 }
 
 // resume adds a member that goes on with what was kept of its log.
-func (g *group) resume(id uint64, at raftlog.Position, conf raftpb.ConfState, kept raftlog.Kept) *member {
+func (g *group) resume(id uint64, at raftlog.Position, conf raftpb.ConfState, kept raftlog.Persisted) *member {
 	g.t.Helper()
 	l, err := raftlog.Restore(kept, at, conf, 0)
 	if err != nil {
@@ -350,9 +350,9 @@ func (m *member) answer(responses []raftpb.Message) {
 }
 
 // kept is what the segments would hold of the member.
-func (m *member) kept() raftlog.Kept {
+func (m *member) kept() raftlog.Persisted {
 	image := m.store.Image()
-	return raftlog.Kept{
+	return raftlog.Persisted{
 		Shard: image.Shard, Generation: image.Generation, Peer: image.Peer,
 		Base: image.Base, HardState: image.HardState, Entries: image.Entries,
 	}

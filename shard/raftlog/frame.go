@@ -48,8 +48,8 @@ func (f *Frame) Bytes() int {
 	return n
 }
 
-// Kept is a replica's persisted log: the result of replaying its frames.
-type Kept struct {
+// Persisted is a replica's persisted log: the result of replaying its frames.
+type Persisted struct {
 	Shard      ident.ShardID
 	Generation uint32
 	Peer       ident.PeerID
@@ -60,7 +60,7 @@ type Kept struct {
 }
 
 // Last is the position of the last entry kept, or the base.
-func (k *Kept) Last() Position {
+func (k *Persisted) Last() Position {
 	if n := len(k.Entries); n > 0 {
 		return Position{k.Entries[n-1].Index, k.Entries[n-1].Term}
 	}

@@ -51,7 +51,7 @@ func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Posi
 
 // Restore rebuilds the log of a replica that resumes its ID (R30). It fails if the persisted
 // log and the applied state are inconsistent.
-func Restore(kept Kept, applied Position, conf raftpb.ConfState, floor uint64) (*Log, error) {
+func Restore(kept Persisted, applied Position, conf raftpb.ConfState, floor uint64) (*Log, error) {
 	l := New(kept.Shard, kept.Generation, kept.Peer, applied, conf, floor)
 	if applied.Index+1 <= kept.Base.Index {
 		return nil, fmt.Errorf("the log starts after %d, the state ends at %d", kept.Base.Index, applied.Index)

@@ -12,13 +12,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestALogIsWhatItsFramesAddUpTo drives a log with random appends, conflicts
-// and compactions. At any time it equals a plain list of entries, restoring it
-// from its frames gives the same log, and what it handed out stays as it was.
-func TestALogIsWhatItsFramesAddUpTo(t *testing.T) {
+// Under random appends, conflicts and compactions a log equals a plain list of entries.
+// Replaying its frames gives the same log, and returned entries never change.
+func TestLogMatchesItsReplayedFrames(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New(7, 1, 9, Position{1, 1}, raftpb.ConfState{Voters: []uint64{9}}, 1)
-		m := &model{kept: Kept{Shard: 7, Generation: 1, Peer: 9}, commit: 1}
+		m := &model{kept: Persisted{Shard: 7, Generation: 1, Peer: 9}, commit: 1}
 		m.add(l.Image())
 		var lent []loan
 		for i, n := 0, rapid.IntRange(1, 30).Draw(t, "steps"); i < n; i++ {
@@ -45,7 +44,7 @@ func TestALogIsWhatItsFramesAddUpTo(t *testing.T) {
 
 // model is what segments would hold, and where commit and machine stand.
 type model struct {
-	kept            Kept
+	kept            Persisted
 	commit, applied uint64
 	term            uint64
 }
@@ -133,7 +132,7 @@ func (m *model) compare(t *rapid.T, l *Log) loan {
 	return loan{got, text(got)}
 }
 
-func TestAReadIsCutAtItsSize(t *testing.T) {
+func TestReadRespectsItsSizeLimit(t *testing.T) {
 	l := New(7, 1, 9, Position{1, 1}, raftpb.ConfState{}, 1)
 	l.Append(raftpb.HardState{}, []raftpb.Entry{{Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1}})
 	one := uint64((&raftpb.Entry{Index: 2, Term: 1}).Size())
@@ -152,14 +151,14 @@ func TestAReadIsCutAtItsSize(t *testing.T) {
 }
 
 // Restore rejects a log that is inconsistent with the state (R30).
-func TestARestoreThatDoesNotFit(t *testing.T) {
+func TestRestoreRejectsAnInconsistentLog(t *testing.T) {
 	entries := []raftpb.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 3}}
-	kept := func(commit uint64) Kept {
-		return Kept{Peer: 9, Base: Position{5, 2}, HardState: raftpb.HardState{Term: 3, Vote: 4, Commit: commit}, Entries: entries}
+	kept := func(commit uint64) Persisted {
+		return Persisted{Peer: 9, Base: Position{5, 2}, HardState: raftpb.HardState{Term: 3, Vote: 4, Commit: commit}, Entries: entries}
 	}
 	for _, c := range []struct {
 		what    string
-		kept    Kept
+		kept    Persisted
 		applied Position
 		floor   uint64
 		want    string // of the error

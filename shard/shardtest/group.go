@@ -73,7 +73,7 @@ type member struct {
 
 	// What outlives a crash.
 	engine *mem.Engine
-	kept   raftlog.Kept // what the frames add up to
+	kept   raftlog.Persisted // what the frames add up to
 
 	// Gone in a crash.
 	replica *shard.Replica
@@ -99,7 +99,7 @@ func newMember(number int, conf raftpb.ConfState) (*member, error) {
 		return nil, err
 	}
 	peer := ident.NewPeerID(ident.StoreID(number), 1, 1)
-	m.kept = raftlog.Kept{
+	m.kept = raftlog.Persisted{
 		Shard: theShard, Generation: generation, Peer: peer, Base: base,
 		HardState: raftpb.HardState{Term: 1, Commit: 1},
 	}
@@ -151,7 +151,7 @@ func (m *member) lose() error {
 	if err != nil {
 		return err
 	}
-	m.kept = raftlog.Kept{
+	m.kept = raftlog.Persisted{
 		Shard: theShard, Generation: generation,
 		Peer:      ident.NewPeerID(ident.StoreID(m.number), ident.Boot(m.lives+1), 1),
 		Base:      state.Applied,

@@ -45,8 +45,8 @@ func CheckBatch(r *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 		}
 		offsets += w.Op.Offset(w.Number)
 	}
-	if offsets > command.MaxMade {
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the offsets of the batch add up to %d bytes, at most %d are allowed", offsets, command.MaxMade)
+	if offsets > command.MaxOutput {
+		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the offsets of the batch add up to %d bytes, at most %d are allowed", offsets, command.MaxOutput)
 	}
 	return nil
 }

@@ -299,9 +299,9 @@ func (r *rig) caughtUp(n *node) bool {
 	return true
 }
 
-// Two of three go on past what they keep of the log; the third returns, with
-// the data that it had, and is brought up by a snapshot while writes go on.
-func TestAStoreThatComesBackTooLateGetsASnapshot(t *testing.T) {
+// Two stores compact their logs while the third is down. It restarts with its old data and
+// catches up by snapshot while writes continue.
+func TestLaggingStoreGetsASnapshotAfterRestart(t *testing.T) {
 	r := newRig(t, 64<<20)
 	r.fill(0, 100)
 	away := r.follower()

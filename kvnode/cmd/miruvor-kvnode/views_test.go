@@ -14,10 +14,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Reads go on from RocksDB while the families that they read are dropped, and
-// others put in their place by snapshots (R33). Memory that was freed would show
-// as another value, or as the end of the process.
-func TestReadsGoOnWhileTheirFamilyIsDropped(t *testing.T) {
+// Snapshots replace column families during reads (R33). A use after free would show as a wrong
+// value or a crash.
+func TestReadsContinueWhileTheirFamilyIsDropped(t *testing.T) {
 	r := newRig(t, 1<<30)
 	const lasting, batch, rounds = 100, 100, 3 // 3 MB each, and 2 MB of log are kept
 	r.fill(0, lasting)

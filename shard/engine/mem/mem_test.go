@@ -36,9 +36,9 @@ func BenchmarkEngine(b *testing.B) {
 	enginetest.Bench(b, func(*testing.B) enginetest.Opener { return &store{} })
 }
 
-// A script runs through crashes of both kinds: a process crash loses nothing, a
-// machine crash what the caller chose, never what was synced.
-func TestCrashesKeepWhatTheyMust(t *testing.T) {
+// A process crash loses nothing. A machine crash loses the unsynced batches that the caller
+// chose.
+func TestCrashesPreserveDurableWrites(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := mem.New(mem.Options{})
 		script := enginetest.Script{Seed: rapid.Uint64().Draw(t, "seed")}
@@ -95,7 +95,7 @@ func TestCrashesKeepWhatTheyMust(t *testing.T) {
 	})
 }
 
-func TestSpacesOutliveAMachineCrash(t *testing.T) {
+func TestSpacesSurviveAMachineCrash(t *testing.T) {
 	e := mem.New(mem.Options{})
 	kept, dropped := create(t, e), create(t, e)
 	put(t, e, kept, "k")
@@ -150,7 +150,7 @@ func TestACrashedEngineIsClosed(t *testing.T) {
 	}
 }
 
-func TestAFaultEndsWriting(t *testing.T) {
+func TestWritesFailAfterAFault(t *testing.T) {
 	broken := errors.New("disk on fire")
 	for _, applied := range []bool{false, true} {
 		e := mem.New(mem.Options{})

@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Vouch is the manifest: the list of valid files, stored in RocksDB's local space. It alone
-// decides which files are valid (R29a). The zero Vouch lists none, so the store ignores all
+// Manifest is the list of valid files, stored in RocksDB's local space. It alone
+// decides which files are valid (R29a). The zero Manifest lists none, so the store ignores all
 // files.
-type Vouch struct {
+type Manifest struct {
 	Boot      ident.Boot // the boot that wrote the files
 	Sequences []Span     // by worker
 }
@@ -31,15 +31,15 @@ type Mark struct {
 	Length uint32
 }
 
-// vouchFormat is the version of the encoding.
-const vouchFormat = 1
+// manifestFormat is the version of the encoding.
+const manifestFormat = 1
 
 // None says whether the record names no file.
-func (v Vouch) None() bool { return v.Boot == 0 }
+func (v Manifest) None() bool { return v.Boot == 0 }
 
 // Append appends the encoded record to b.
-func (v Vouch) Append(b []byte) []byte {
-	b = append(b, vouchFormat)
+func (v Manifest) Append(b []byte) []byte {
+	b = append(b, manifestFormat)
 	b = binary.AppendUvarint(b, uint64(v.Boot))
 	b = binary.AppendUvarint(b, uint64(len(v.Sequences)))
 	for _, s := range v.Sequences {
@@ -51,17 +51,17 @@ func (v Vouch) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeVouch reads a record. No bytes at all name no file.
-func DecodeVouch(b []byte) (Vouch, error) {
+// DecodeManifest decodes a manifest. Empty input lists no files.
+func DecodeManifest(b []byte) (Manifest, error) {
 	if len(b) == 0 {
-		return Vouch{}, nil
+		return Manifest{}, nil
 	}
-	if b[0] != vouchFormat {
-		return Vouch{}, fmt.Errorf("the record of the raft log's files: %w: it has format %d, this version knows format %d",
-			ErrNewerFormat, b[0], vouchFormat)
+	if b[0] != manifestFormat {
+		return Manifest{}, fmt.Errorf("the record of the raft log's files: %w: it has format %d, this version knows format %d",
+			ErrNewerFormat, b[0], manifestFormat)
 	}
 	p := parser{rest: b[1:]}
-	v := Vouch{Boot: ident.Boot(p.uvarint())}
+	v := Manifest{Boot: ident.Boot(p.uvarint())}
 	count := p.uvarint()
 	if count > uint64(len(p.rest)/4) || v.Boot > ident.MaxBoot {
 		p.fail()
@@ -74,7 +74,7 @@ func DecodeVouch(b []byte) (Vouch, error) {
 		v.Sequences = append(v.Sequences, s)
 	}
 	if p.bad || len(p.rest) > 0 || v.None() != (len(v.Sequences) == 0) {
-		return Vouch{}, fmt.Errorf("the record of the raft log's files does not parse: %x", b)
+		return Manifest{}, fmt.Errorf("the record of the raft log's files does not parse: %x", b)
 	}
 	return v, nil
 }
