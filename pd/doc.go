@@ -1,7 +1,7 @@
 // Package pd is the placement driver's server. It connects the gRPC services (service.go,
 // admin*.go) to pd/meta, which stores records in etcd, and to pd/cluster, which holds the
 // state that stores report. Background work starts in coordinator.go, and health.go collects
-// the issues of cluster health.
+// the issues of cluster health. Metrics are in metrics.go.
 //
 // Every Server answers, but only the leader has state. Streams, the view and the right to
 // write belong to a term and end with it. Other servers forward calls to the leader or return

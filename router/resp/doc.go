@@ -4,7 +4,8 @@
 // batch.go executes a pipeline concurrently, and writer.go encodes the replies in order. To
 // add a command, add a row and a plan to the file of its group (strings.go, numbers.go,
 // expiry.go, keys.go) and a row to docs/redis.md. Local commands are in session.go,
-// introspect.go and info.go. Keyspace scans (scan.go, walk.go) run outside batches.
+// introspect.go and info.go. Keyspace scans (scan.go, walk.go) run outside batches. Metrics
+// are in metrics.go.
 //
 // Each connection's goroutine (conn.go) owns its state. The Server (server.go) owns the
 // listener, the connection list, the memory budget and the SCAN cursors (cursors.go).

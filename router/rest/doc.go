@@ -9,7 +9,7 @@
 //
 // original.go serves the unlisted routes of the original Miruvor. Add routes in routes.go and
 // openapi.json, parameters in query.go and conditions in conditions.go. JSON output is in
-// text.go and errors.go.
+// text.go and errors.go, metrics in meter.go.
 //
 // The package reaches the router only through KV. A Server (server.go) owns its listener and
 // connections; net/http runs one goroutine per connection.

@@ -2,7 +2,8 @@
 // with the id of the proposal that waits for its outcome.
 //
 // Applying a command depends on the state and the entry alone (R38), so the envelope carries
-// every input that decides an outcome.
+// every input that decides an outcome. This file defines the size limits of keys, values and
+// batches for all stores and routers; validate.go checks them.
 package command
 
 import (

@@ -1,11 +1,9 @@
 // Package backup creates (create.go), verifies (verify.go) and restores (restore.go) backups.
 //
-//	manifest  what a backup holds; written last, so without it there is none
-//	part      the files: blocks of records, each with a checksum
-//	create    one scan over the whole store becomes parts
-//	verify    everything is read, and compared with the manifest
-//	restore   what was verified goes to a cluster; sink is what that must do
-//	write     a batch of it, tried again when its fate is open
+// A backup is a local directory of parts (part.go) and a manifest (manifest.go). The manifest
+// is written last and marks the backup as complete. There is no storage interface: another
+// target, such as an object store, must replace the file access in those two files and in
+// directory.go, create.go and verify.go.
 //
 // A part is the magic number and blocks. A block is its packed and its raw
 // length and a CRC-32C over both and the packed bytes (u32 each, big endian),
