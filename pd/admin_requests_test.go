@@ -18,8 +18,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The driver that is asked dies once it has kept what was asked, and before it
-// has ordered anything. The next one does it, whatever it was.
+// The driver crashes after it persists a request and before it sends any instruction.
 func TestTheNextDriverCompletesAnAdminRequest(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
@@ -51,8 +50,8 @@ func TestTheNextDriverCompletesAnAdminRequest(t *testing.T) {
 	}
 }
 
-// The answer to what an administrator asked was lost, so it is asked again: while it is
-// being done, and when it has been.
+// The response to an admin request is lost. The request is retried during and after its
+// execution.
 func TestARetriedRequestRunsOnce(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
@@ -94,8 +93,8 @@ func TestARetriedRequestRunsOnce(t *testing.T) {
 	}
 }
 
-// The write with which the driver forgets a wish fails, or the answer is lost:
-// what was cancelled is neither taken up again nor refused as unknown.
+// The write that deletes a request fails, or its response is lost. The cancelled request is
+// neither resumed nor refused as unknown.
 func TestACancelledRequestStaysCancelled(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
@@ -138,10 +137,9 @@ func startObedient(t *testing.T, config Config) *moving {
 	return m
 }
 
-// The driver dies when the first step is done and the next is not: a learner has
-// joined, a leader that shall leave has handed over, or a store has left the
-// group and still has its data. The next driver does the rest.
-func TestTheNextDriverEndsWhatWasBegun(t *testing.T) {
+// The driver crashes between two steps: a learner has joined, an outgoing leader has
+// transferred leadership, or a store has left the group but still has its data.
+func TestTheNextDriverCompletesAPartialOperation(t *testing.T) {
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Store 3 does not answer. Who the members of a shard are its leader tells, so a
-// driver that took over after the leader died has not heard it.
+// Store 3 is unresponsive. A shard's leader reports its members, so a driver that took over
+// after that leader died does not know them.
 func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 	members := []cluster.PeerInfo{
 		{ID: ident.NewPeerID(1, 1, 1), Role: metapb.PeerRole_PEER_ROLE_VOTER, Live: true},
@@ -47,8 +47,8 @@ func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 	}
 }
 
-// The answer to its removal was lost, so the picture shows it as it was.
-func TestAStoreThatWasRemovedStaysSo(t *testing.T) {
+// The response to the removal is lost, so the picture still shows the old state.
+func TestARemovedStoreStaysRemoved(t *testing.T) {
 	k := &coordinator{placing: newPlacing()}
 	k.placing.picture = cluster.NewPicture(cluster.Picture{Settled: true, Stores: []cluster.StoreInfo{{ID: 1}}})
 	_, drain, err := k.drain(k.placing.picture.Store(1))
@@ -64,8 +64,7 @@ func TestAStoreThatWasRemovedStaysSo(t *testing.T) {
 	}
 }
 
-// Labels that were taken away leave room for others.
-func TestALabelThatIsTakenAwayIsGone(t *testing.T) {
+func TestRemovedLabelsDoNotCountTowardTheLimit(t *testing.T) {
 	s := &metapb.Store{Id: 1, Labels: map[string]string{"zone": "a"}}
 	for i := range 2 * maxLabels {
 		name := fmt.Sprintf("label-%d", i)
@@ -84,9 +83,8 @@ func TestALabelThatIsTakenAwayIsGone(t *testing.T) {
 	}
 }
 
-// Store 4 has left, was wanted again, and is to leave once more, while store 5
-// could not go all the time. What was ordered for store 4 meanwhile needs a fence
-// behind it.
+// Store 4 is removed, added and removed again while the removal of store 5 is pending. The
+// instructions for store 4 in between need a new fence.
 func TestASecondRemovalGetsANewFence(t *testing.T) {
 	k := &coordinator{term: &term{view: cluster.New(1, nil, 9, time.Now())}, placing: newPlacing()}
 	fence := func(hosts ...ident.StoreID) uint64 {

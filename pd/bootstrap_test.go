@@ -61,10 +61,9 @@ func TestThreeStoresBecomeACluster(t *testing.T) {
 	}
 }
 
-// A store that registered and is gone for good, for instance after a restart with
-// another directory, has no part in the first shards: they would wait for it for
-// ever.
-func TestAGoneStoreDoesNotBlockBootstrap(t *testing.T) {
+// A store registers and never returns, for example after a restart with another directory. The
+// first shards must not wait for it.
+func TestALostStoreDoesNotBlockBootstrap(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	_, stop := startStore(t, []string{p.Addr()}, "wrong")
 	c := open(t, p.Addr())
@@ -81,8 +80,8 @@ func TestAGoneStoreDoesNotBlockBootstrap(t *testing.T) {
 	waitRunning(t, c, 16)
 }
 
-// Three stores have no room for the shards that were asked for, and four have.
-func TestNoShardIsMadeThatItsStoresWillNotTake(t *testing.T) {
+// The requested shards fit on four stores, but not on three.
+func TestBootstrapRespectsReplicaLimits(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 8})
 	c := open(t, p.Addr())
 	for _, dir := range []string{"a", "b", "c"} {
@@ -134,9 +133,9 @@ func checkShards(t *testing.T, c *client.Client, n int, stores map[string]*fakeS
 	}
 }
 
-// The driver dies at its n-th write to etcd, for every n, with the write done or
-// not done; the next one finishes what it began.
-func TestBootstrapSurvivesADeathAtEveryWrite(t *testing.T) {
+// The driver crashes before or after each of its writes to etcd. The next driver completes the
+// bootstrap.
+func TestBootstrapSurvivesACrashAtEveryWrite(t *testing.T) {
 	for _, takesEffect := range []bool{false, true} {
 		for n, last := 1, false; !last; n++ {
 			name := fmt.Sprintf("write %d, takes effect %v", n, takesEffect)
@@ -192,9 +191,8 @@ func dieAtWrite(t *testing.T, n int, takesEffect bool) (over bool) {
 	return over
 }
 
-// The answer to a write is lost, the driver lives: it must find out whether the
-// write happened, and go on.
-func TestALeaderSurvivesALostAnswer(t *testing.T) {
+// The driver must find out whether the write took effect, and continue.
+func TestALeaderSurvivesALostEtcdResponse(t *testing.T) {
 	for n := 1; n <= 10; n++ {
 		t.Run(fmt.Sprintf("write %d", n), func(t *testing.T) {
 			etcd := member.Client(t)
@@ -212,7 +210,7 @@ func TestALeaderSurvivesALostAnswer(t *testing.T) {
 	}
 }
 
-func TestAStoreMayRestartBetweenNamingAndForming(t *testing.T) {
+func TestAStoreMayRestartBetweenReserveAndForm(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{InitialStores: 2, Shards: 4})
 	a, stopA := startStore(t, []string{p.Addr()}, "a")
 	b, stopB := startStore(t, []string{p.Addr()}, "b")
@@ -237,7 +235,7 @@ func TestAStoreMayRestartBetweenNamingAndForming(t *testing.T) {
 }
 
 // An embedded etcd, killed and started again with the same configuration.
-func TestADriverComesBackFromItsDisk(t *testing.T) {
+func TestADriverRestartsFromItsDataDirectory(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	config := Config{
 		DataDir: t.TempDir(), Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
@@ -266,8 +264,8 @@ func TestADriverComesBackFromItsDisk(t *testing.T) {
 	})
 }
 
-// An etcd that runs elsewhere keeps the cluster when its driver is replaced.
-func TestAClusterIsKeptInAnEtcdThatRunsElsewhere(t *testing.T) {
+// The cluster survives the replacement of its driver.
+func TestAnExternalEtcdPreservesTheCluster(t *testing.T) {
 	config := Config{EtcdEndpoints: []string{etcdtest.Endpoint(t)}, Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 4}
 	first := startOn(t, nil, config)
 	c := open(t, config.Addr)
@@ -288,9 +286,8 @@ func TestAClusterIsKeptInAnEtcdThatRunsElsewhere(t *testing.T) {
 
 var _ pdpb.PDServer = (*service)(nil)
 
-// One of the first stores dies for good after the shards were planned and before
-// it has a name in any. Once it is removed, they begin without it.
-func TestAStoreThatNeverComesBackKeepsNoShardFromItsBeginning(t *testing.T) {
+// An initial store is lost after the shards are planned and before it reports any replica ID.
+func TestShardsFormAfterALostInitialStoreIsRemoved(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 2, InitialStores: 3, timing: hurried})
 	lost, stop := startStore(t, []string{p.Addr()}, "c")
 	lost.setIdle(true)

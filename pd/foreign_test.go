@@ -41,7 +41,7 @@ func TestEveryCallFromAnotherClusterIsRefused(t *testing.T) {
 }
 
 // Stores of older releases send no cluster ID in the metadata and stop at any refusal.
-func TestAnOlderStoreOfAnotherClusterIsToldToTryElsewhere(t *testing.T) {
+func TestAnOlderForeignStoreGetsARetryableError(t *testing.T) {
 	_, _, conn := pair(t, Config{})
 	pd := pdpb.NewPDClient(conn)
 	identity := &pdpb.RegisterRequest{Cluster: 0xbad, Store: 1, Addr: "s:1", DirectoryId: "d", Boot: 1}

@@ -42,8 +42,7 @@ func pair(t *testing.T, c Config) (leader, other *process, conn *grpc.ClientConn
 	return leader, other, conn
 }
 
-// Whatever is called, the driver that stands by answers as the one that leads.
-func TestADriverThatDoesNotLeadPassesEveryCallOn(t *testing.T) {
+func TestAFollowerForwardsEveryCall(t *testing.T) {
 	leader, other, conn := pair(t, Config{InitialStores: 1, Shards: 2})
 	direct, err := grpc.NewClient(leader.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -83,8 +82,8 @@ func opening(i int, self *pdpb.RegisterRequest) *pdpb.StoreReport {
 	return &pdpb.StoreReport{Full: i == 1}
 }
 
-// Streams are passed on both ways, and end when the leader does.
-func TestADriverThatDoesNotLeadPassesStreamsOn(t *testing.T) {
+// Streams are forwarded in both directions and end when the leader stops.
+func TestAFollowerForwardsStreams(t *testing.T) {
 	leader, other, conn := pair(t, Config{InitialStores: 1, Shards: 2})
 	pd := pdpb.NewPDClient(conn)
 	self := &pdpb.RegisterRequest{DirectoryId: "x", Boot: 1, Nonce: 1, Addr: "x:1"}
@@ -155,8 +154,7 @@ func TestADriverThatDoesNotLeadPassesStreamsOn(t *testing.T) {
 	})
 }
 
-// A caller that gives up takes the call to the leader with it.
-func TestACallThatIsPassedOnEndsWithItsCaller(t *testing.T) {
+func TestCancellationPropagatesToAForwardedCall(t *testing.T) {
 	leader, _, conn := pair(t, Config{InitialStores: 1})
 	ctx, cancel := context.WithCancel(t.Context())
 	watch, err := pdpb.NewPDClient(conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{})

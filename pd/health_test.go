@@ -59,7 +59,7 @@ func TestTheNextQueryShowsTheEffectOfACommand(t *testing.T) {
 	})
 }
 
-func TestFindingsThatEndByThemselvesRequireNoAction(t *testing.T) {
+func TestTransientIssuesRequireNoAction(t *testing.T) {
 	status := &pdpb.ClusterStatusResponse{Details: []*pdpb.Finding{{}, {Todo: "act"}, {Outage: true}}}
 	if n := actionRequired(status); n != 2 {
 		t.Errorf("%d findings require action, want 2", n)

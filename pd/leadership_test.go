@@ -45,9 +45,8 @@ func waitStandsBy(t *testing.T, p *process) {
 	})
 }
 
-// Two drivers on one etcd: the one that loses its lease without noticing must
-// not write any more, and its callers find the other.
-func TestADeposedDriverWritesNothingAndNamesItsSuccessor(t *testing.T) {
+// Two drivers share an etcd. One loses its lease without noticing.
+func TestADeposedDriverWritesNothingAndRedirects(t *testing.T) {
 	etcd := member.Client(t)
 	a := startOn(t, member.Client(t), Config{Name: "a", InitialStores: 1, Shards: 2})
 	waitLeads(t, a)
@@ -91,7 +90,7 @@ func TestADeposedDriverWritesNothingAndNamesItsSuccessor(t *testing.T) {
 	}
 }
 
-// The lease of the one that stops would last longer than anybody waits here.
+// The lease is longer than the test's timeout.
 func TestALeaderThatStopsHandsOverAtOnce(t *testing.T) {
 	a := startOn(t, member.Client(t), Config{Name: "a", LeaseTTL: time.Hour})
 	waitLeads(t, a)
@@ -153,8 +152,8 @@ func TestThreeDriversSurviveTheLossOfTheirLeader(t *testing.T) {
 	}
 }
 
-// A driver that lost its directory is replaced, then all but one of them are
-// lost and that one goes on alone, and the others join it again.
+// A driver that lost its directory is replaced. Then all but one are lost, the survivor
+// continues alone, and the others rejoin.
 func TestPlacementDriversAreReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("etcd takes its time to accept a new member")
@@ -229,7 +228,7 @@ func TestPlacementDriversAreReplaced(t *testing.T) {
 	}
 }
 
-func TestReadinessSaysWhatIsMissing(t *testing.T) {
+func TestReadinessReportsTheCause(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 5)
 	p := startEmbedded(t, Config{ // one of two: no quorum
 		Name: "pd-1", DataDir: t.TempDir(),
@@ -269,9 +268,8 @@ func get(t *testing.T, url string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// The etcd of the tests may still be starting what serves it, so a first driver
-// shows what is there anyway, and a second one may add nothing.
-func TestAStoppedDriverLeavesNothingBehind(t *testing.T) {
+// The shared etcd may still be starting, so a first driver sets the baseline for a second.
+func TestAStoppedDriverLeaksNothing(t *testing.T) {
 	live := func(t *testing.T) {
 		p := startOn(t, member.Client(t), Config{InitialStores: 1, Shards: 2})
 		startStore(t, []string{p.Addr()}, "a")

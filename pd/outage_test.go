@@ -18,10 +18,8 @@ import (
 // hurried is the timing of tests.
 var hurried = cluster.Timing{Disconnected: 800 * time.Millisecond, Leaderless: 300 * time.Millisecond, Gone: time.Second, Grace: 200 * time.Millisecond, Patience: time.Minute}
 
-// All stores lose their logs, and the driver dies at its n-th write from there
-// on, for every n, with the write done or not done. The next one finishes what
-// it began: every shard is in its second generation, formed once, at the
-// greatest state.
+// All stores lose their logs, and the driver crashes before or after each later write. The
+// next driver must form every shard's second generation once, from the newest state.
 func TestRecoverySurvivesACrashAtEveryWrite(t *testing.T) {
 	for _, takesEffect := range []bool{false, true} {
 		for n, last := 1, false; !last; n++ {

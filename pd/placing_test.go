@@ -138,9 +138,9 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 	}
 }
 
-// A driver dies at each of its writes while a store joins and another is
-// drained. The next one finishes what it began, or undoes it.
-func TestMovesOutliveTheDriverThatBeganThem(t *testing.T) {
+// The driver crashes at each of its writes while one store joins and another drains. The next
+// driver completes or rolls back the moves.
+func TestMovesSurviveADriverCrash(t *testing.T) {
 	if testing.Short() {
 		t.Skip("many drivers die")
 	}
@@ -183,7 +183,6 @@ func diesWhileMoving(t *testing.T, n int, takesEffect bool) {
 	m.rests(1, 3, 4)
 }
 
-// What an administrator asked for outlives the driver that was asked.
 func TestAdminChangesArePersisted(t *testing.T) {
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 4}
 	first := startOn(t, member.Client(t), config)
@@ -233,8 +232,8 @@ func TestAdminChangesArePersisted(t *testing.T) {
 	}
 }
 
-// What would move is told before a setting is changed, and nothing is done.
-func TestASettingIsTriedBeforeItCounts(t *testing.T) {
+// A dry run lists the moves that the setting would cause.
+func TestADryRunOfASettingChangesNothing(t *testing.T) {
 	t.Parallel()
 	p := startOn(t, member.Client(t), Config{Shards: 2})
 	m := startMoving(t, p.Addr(), 2, 2)

@@ -19,7 +19,7 @@ import (
 
 func clientFirstCreated() []clientv3.OpOption { return clientv3.WithFirstCreate() }
 
-func TestAStoreFromAnotherClusterIsToldSo(t *testing.T) {
+func TestAStoreFromAnotherClusterIsRefused(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
 	c := open(t, p.Addr())
 	c.Bind(0xbad)
@@ -48,7 +48,7 @@ func TestAHeartbeatWithoutRegistrationIsRefused(t *testing.T) {
 	}
 }
 
-func TestAStoreThatMovesIsFoundByTheOthers(t *testing.T) {
+func TestPeersLearnAStoresNewAddress(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{InitialStores: 2, Shards: 2})
 	a, _ := startStore(t, []string{p.Addr()}, "a")
 	b, stopB := startStore(t, []string{p.Addr()}, "b")
@@ -64,9 +64,9 @@ func TestAStoreThatMovesIsFoundByTheOthers(t *testing.T) {
 	})
 }
 
-// The answer to b's registration is lost, and c registers before b asks again. Who
-// has been told of c by then has to be told of b all the same.
-func TestAStoreThatRegistersTwiceIsKnownToTheOthers(t *testing.T) {
+// The response to b's registration is lost, and c registers before b retries. Stores that
+// already know c must still learn of b.
+func TestPeersLearnOfAStoreThatRetriedRegistration(t *testing.T) {
 	etcd := member.Client(t)
 	forgetful := doom(etcd, 1<<30, true)
 	forgetful.once = true
@@ -117,7 +117,7 @@ func watch(t *testing.T, addr string, from *pdpb.RouteVersion) func() *pdpb.Rout
 	}
 }
 
-func TestRoutesAreWatchedOnceThenByDifference(t *testing.T) {
+func TestARouteWatchSendsAFullTableThenDeltas(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Name: "a", Shards: 8})
 	stores := map[uint64]*fakeStore{}
 	for _, dir := range []string{"a", "b", "c"} {
@@ -241,7 +241,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-func TestErrorsOfEtcdAreNotTakenForRefusals(t *testing.T) {
+func TestEtcdErrorsAreNotRefusals(t *testing.T) {
 	s := &service{server: &Server{}}
 	err := s.answer(nil, context.DeadlineExceeded)
 	if status.Code(err) != codes.Unavailable || client.Refused(err) {

@@ -19,7 +19,7 @@ func putOf(key, value string) *kvpb.Write {
 	return &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }
 
-// Each shard gets its part as one command, and every answer is in its place.
+// Results are returned in request order.
 func TestABatchIsOneCommandPerShard(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	batch, commands := &kvpb.BatchWriteRequest{}, map[uint64]int{}
@@ -53,7 +53,7 @@ func TestABatchIsOneCommandPerShard(t *testing.T) {
 	}
 }
 
-func TestAnAtomicBatchLiesInOneShard(t *testing.T) {
+func TestAnAtomicBatchNeedsOneShard(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	ctx := within(t, 10*time.Second)
 	apart := &kvpb.BatchWriteRequest{Atomic: true, Writes: []*kvpb.Write{putOf("a", "1"), putOf("b", "1"), putOf("c", "1"), putOf("d", "1"), putOf("e", "1")}}
@@ -73,8 +73,7 @@ func TestAnAtomicBatchLiesInOneShard(t *testing.T) {
 	}
 }
 
-// A shard that fails spoils its own writes and no others.
-func TestABatchTellsPartByPart(t *testing.T) {
+func TestABatchFailsPerShard(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	broken := h.ShardOf("a")
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -103,7 +102,7 @@ func TestABatchTellsPartByPart(t *testing.T) {
 	}
 }
 
-// A range goes in steps, from whichever router and step, and nothing else goes.
+// A range deletion resumes at any step on any router, and deletes nothing outside the range.
 func TestDeleteRangeCanBeResumed(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	for i := range 3000 {
@@ -147,8 +146,7 @@ func TestDeleteRangeCanBeResumed(t *testing.T) {
 	}
 }
 
-// The metrics tell calls apart.
-func TestBatchesAreCountedAsSuch(t *testing.T) {
+func TestBatchesHaveTheirOwnMetrics(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	write := &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte("k")}}}
 	if _, err := h.kv.BatchWrite(within(t, 10*time.Second), &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write}}); err != nil {
@@ -159,9 +157,9 @@ func TestBatchesAreCountedAsSuch(t *testing.T) {
 	}
 }
 
-// A step whose connection broke is sent again, and the first attempt may still
-// arrive: what was written behind the deletion stays.
-func TestAStepOfARangeDeletionThatComesLateDeletesNothing(t *testing.T) {
+// A step is retried after its connection breaks. The first attempt may still arrive and must
+// not delete newer writes.
+func TestALateDeleteRangeStepDeletesNothing(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "old")
 	arrives := make(chan func() *kvpb.Response, 1)
@@ -190,7 +188,7 @@ func TestAStepOfARangeDeletionThatComesLateDeletesNothing(t *testing.T) {
 
 // After a client fails over from an unresponsive router, that router's late steps must not
 // delete newer writes.
-func TestACallOfARangeDeletionThatWasLeftDeletesNothing(t *testing.T) {
+func TestAnAbandonedDeleteRangeCallDeletesNothing(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "old")
 	arrives := make(chan func() *kvpb.Response, 1)
@@ -229,8 +227,8 @@ func TestACallOfARangeDeletionThatWasLeftDeletesNothing(t *testing.T) {
 	}
 }
 
-// Pages of one record, in either direction, give what one scan gives.
-func TestPagesGoOnWhereTheyEnded(t *testing.T) {
+// Pages of one record add up to a full scan, in both directions.
+func TestPagesResumeFromTheirToken(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	for i := range 30 {
 		h.put(t, fmt.Sprintf("k%02d", i), "v")

@@ -223,8 +223,8 @@ func (h *fixture) deafen(t *testing.T) (*grpc.ClientConn, *atomic.Bool) {
 	return conn, is
 }
 
-// Clients that ask for much and do not read hold a bounded part of the memory.
-// Small answers go on, and when they have gone there is room for large ones.
+// Clients that do not read their responses hold bounded memory. Small responses continue, and
+// large ones resume when those clients disconnect.
 func TestUnreadResponsesAreBounded(t *testing.T) {
 	const bound, value = 16 << 20, 1 << 20
 	for name, ask := range map[string]func(context.Context, *grpc.ClientConn, string){

@@ -37,8 +37,7 @@ func (h *fixture) web(t testing.TB, method, path, body string) (int, string) {
 	return answer.StatusCode, string(read)
 }
 
-// HTTP and gRPC read each other's writes.
-func TestHTTPAndGRPCMeet(t *testing.T) {
+func TestHTTPAndGRPCSeeTheSameData(t *testing.T) {
 	h := open(t, 16, router.Config{})
 	h.put(t, "from/grpc", "1")
 	if status, body := h.web(t, "GET", "/v1/kv/from%2Fgrpc", ""); status != http.StatusOK || body != "1" {
@@ -62,8 +61,8 @@ func TestHTTPAndGRPCMeet(t *testing.T) {
 	}
 }
 
-// A timeout that is too short ends in the words of its deadline, and a write
-// that may have been done says so.
+// A timeout returns a deadline error, with an unknown outcome if the write may have taken
+// effect.
 func TestHTTPTimeouts(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
@@ -76,7 +75,7 @@ func TestHTTPTimeouts(t *testing.T) {
 }
 
 // A stopping router reports not ready, keeps serving for a while, and drains every frontend.
-func TestLeavingLosesNothing(t *testing.T) {
+func TestShutdownLosesNoRequest(t *testing.T) {
 	h := open(t, 4, router.Config{LeaveDelay: 3 * time.Second, StopTimeout: 10 * time.Second}) // time for all that is asked meanwhile
 	// A store of the model does one thing at a time, so each call has its own.
 	keys := keysOfStores(h, 3)

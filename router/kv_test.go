@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// A condition that does not hold is an answer.
+// A failed condition is a result, not an error.
 func TestConditionsAndPreviousPassThrough(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	ctx := within(t, 10*time.Second)
@@ -118,8 +118,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// One answer per key in the order of the request, duplicates and missing keys
-// included; what fails, fails alone.
+// Results are in request order, duplicates and missing keys included. Keys fail independently.
 func TestBatchGet(t *testing.T) {
 	h := open(t, 16, router.Config{})
 	r := &kvpb.BatchGetRequest{}
@@ -155,8 +154,7 @@ func TestBatchGet(t *testing.T) {
 	}
 }
 
-// Values that do not fit one message are answered with an error each; the
-// others come.
+// Each value that does not fit the response gets an error. The others are returned.
 func TestBatchGetOfLargeValues(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	h.put(t, "big", string(bytes.Repeat([]byte("x"), 4<<20)))

@@ -18,9 +18,8 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
-// What is in flight is bounded in bytes too: a put that does not fit is turned
-// away at once, and one alone may be as large as it likes.
-func TestBytesUnderWayAreBounded(t *testing.T) {
+// A put that exceeds the limit is refused at once, unless it is the only one in flight.
+func TestInFlightBytesAreBounded(t *testing.T) {
 	h := open(t, 4, router.Config{MaxInflightBytes: 10_000})
 	reached, release := make(chan struct{}, 1), make(chan struct{})
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -56,8 +55,7 @@ func TestBytesUnderWayAreBounded(t *testing.T) {
 	}
 }
 
-// A store that takes nothing makes a queue here. Who asks of it then is turned
-// away at once, who asks of another is served.
+// Requests for a store with a backlog are refused at once. Those for other stores are served.
 func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 	h := open(t, 4, router.Config{MaxQueueDelay: 20 * time.Millisecond})
 	keys := keysOfStores(h, 2)
@@ -91,8 +89,7 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 	}
 }
 
-// Requests that wait for the leader of a shard leave room for those of others.
-func TestAShardWithoutLeaderHoldsUpNoOther(t *testing.T) {
+func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
 	h := open(t, 2, router.Config{MaxInflight: 100})
 	keys := keysOfStores(h, 2)
 	h.Lead(h.ShardOf(keys[0]), 0)
@@ -150,8 +147,8 @@ func (j *journal) slow(t *testing.T) (lines []map[string]any) {
 	return lines
 }
 
-// A slow request is told of with the shard, the store, and where its time went;
-// a fast one is not.
+// The log line has the shard, the store and a breakdown of the latency. Fast requests are not
+// logged.
 func TestSlowRequestsAreLogged(t *testing.T) {
 	var j journal
 	h := open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
@@ -186,7 +183,7 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 	}
 }
 
-// A store that is slow foreverybody does not fill the log.
+// A store that slows every request does not flood the log.
 func TestTheSlowLogIsBounded(t *testing.T) {
 	var j journal
 	h := open(t, 4, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})

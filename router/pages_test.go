@@ -33,10 +33,9 @@ func (h *fixture) page(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, n
 	return all, next, err
 }
 
-// Pages of any size, each behind the token of the one before, give every key that
-// stays once and in its place, while ranges between them are filled and deleted and
-// leaders change.
-func TestPagesMissNoKeyThatStays(t *testing.T) {
+// Pages of any size return every unchanged key once and in order, during writes, range
+// deletions and leader changes.
+func TestPagesMissNoStableKey(t *testing.T) {
 	h := open(t, 5, router.Config{ScanWindowBytes: 1})
 	model := h.fill(t)
 	h.trouble()

@@ -12,9 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A leadership that is handed over costs a request some attempts that follow
-// hints. It must not wait for the next one as if it had failed as often.
-func TestAttemptsThatFollowedHintsDoNotMakePausesLonger(t *testing.T) {
+// A leader transfer causes several redirects. They must not count as failures.
+func TestLeaderHintsDoNotIncreaseBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &control{slow: newSlowLog(slog.New(slog.DiscardHandler), 0), admission: admission{maxRequests: 1}}
 		c.metrics = newMetrics(prometheus.NewRegistry(), c)

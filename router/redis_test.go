@@ -56,8 +56,7 @@ func TestRedisClientsReachEveryShard(t *testing.T) {
 	}
 }
 
-// A walk goes on behind keys of the greatest length.
-func TestRedisClientsWalkOverTheLongestKeys(t *testing.T) {
+func TestRedisScanResumesAfterTheLongestKeys(t *testing.T) {
 	h := open(t, 8, router.Config{})
 	c := redistest.Dial(t, h.router.RedisAddr())
 	for i := range 5 {
@@ -81,9 +80,8 @@ func TestRedisClientsWalkOverTheLongestKeys(t *testing.T) {
 	}
 }
 
-// The commands of a pipeline share messages to the stores. How many do hangs on who
-// is faster, so the best of some pipelines counts.
-func TestAPipelineSharesMessages(t *testing.T) {
+// Batch sizes depend on timing, so the test takes the best of several pipelines.
+func TestAPipelineIsBatched(t *testing.T) {
 	h := open(t, 8, router.Config{})
 	c := redistest.Dial(t, h.router.RedisAddr())
 	var pipeline strings.Builder
@@ -107,7 +105,7 @@ func TestAPipelineSharesMessages(t *testing.T) {
 	}
 }
 
-func TestAStopAnswersWhatRedisClientsHaveAsked(t *testing.T) {
+func TestShutdownAnswersPendingRedisCommands(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	c := redistest.Dial(t, h.router.RedisAddr())
 	c.Do("set", "a", "1")

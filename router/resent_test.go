@@ -14,10 +14,9 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// A client sends a batch again and again, while some shards do their part and are
-// not heard, and others refuse theirs. In the end each write was done once, and is
-// answered as it was then.
-func TestABatchThatIsSentAgainIsDoneOnce(t *testing.T) {
+// Some shards apply their part but lose the response, and others refuse theirs. Each write
+// must take effect once and return its original result.
+func TestARetriedBatchIsAppliedOnce(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	const done, unheard, refused = 0, 1, 2
 	var fates [5]atomic.Int32 // of the shards

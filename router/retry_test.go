@@ -32,9 +32,9 @@ func TestEveryRequestReachesItsLeader(t *testing.T) {
 	}
 }
 
-// A client may have patience for hours. What a write came to is not remembered for
-// so long.
-func TestNoRequestIsTriedForEver(t *testing.T) {
+// A client's deadline may be hours away, but shards do not remember the outcome of a write
+// that long.
+func TestRetryTimeIsCapped(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	var allowed atomic.Uint32
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -49,9 +49,8 @@ func TestNoRequestIsTriedForEver(t *testing.T) {
 	}
 }
 
-// The retry table, row by row: a store fails a request once for the reason, and
-// then as the model says. A refused request is tried again if the table says
-// so; an unknown or faulty one only if it is a read.
+// A store fails a request once with each reason. Refusals are retried as the table says;
+// unknown outcomes and faults only for reads.
 func TestRetryTable(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	for _, row := range kvpb.Rows() {
@@ -94,8 +93,7 @@ func failOnce(h *fixture, reason kvpb.Reason) {
 	})
 }
 
-// A write whose fate is unknown is sent again in the router's session, however
-// often the store says so, and takes effect once.
+// The router retries in its own session, however often the outcome is unknown.
 func TestUnknownWritesAreAppliedOnce(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	var asked atomic.Int32
@@ -116,7 +114,7 @@ func TestUnknownWritesAreAppliedOnce(t *testing.T) {
 }
 
 // The store applies the write and dies before it answers.
-func TestConnectionLostUnderAWrite(t *testing.T) {
+func TestConnectionLostDuringAWrite(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "warm")
 	leader := h.Stores[0]
@@ -141,8 +139,7 @@ func TestConnectionLostUnderAWrite(t *testing.T) {
 	}
 }
 
-// After an attempt whose fate is open, a refusal says nothing: the outcome stays
-// unknown unless a later attempt returns it.
+// The outcome stays unknown unless a later attempt returns it.
 func TestRefusedAfterUnknownIsUnknown(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	var asked atomic.Int32
@@ -164,8 +161,8 @@ func TestRefusedAfterUnknownIsUnknown(t *testing.T) {
 	}
 }
 
-// A write that its own shard has forgotten is not sent again forever.
-func TestAForgottenWriteIsUnknown(t *testing.T) {
+// The router stops retrying once the shard has dropped the write's outcome.
+func TestAWriteOfAnExpiredSessionIsUnknown(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	failOnce(h, kvpb.Reason_REASON_SESSION_EXPIRED)
 	_, err := h.kv.Increment(within(t, 5*time.Second), &kvpb.IncrementRequest{Key: []byte("k"), Delta: 1})
@@ -174,8 +171,8 @@ func TestAForgottenWriteIsUnknown(t *testing.T) {
 	}
 }
 
-// A router whose clock lags sends what no shard can have applied by the time that it
-// is told; what one may have applied stays unknown.
+// The router retries with the store's time if no shard can have applied the write. Otherwise
+// the outcome stays unknown.
 func TestARouterWhoseClockLagsIsCorrected(t *testing.T) {
 	for _, doubt := range []bool{false, true} {
 		h := open(t, 1, router.Config{})
@@ -199,8 +196,8 @@ func TestARouterWhoseClockLagsIsCorrected(t *testing.T) {
 	}
 }
 
-// A read that was in flight when the store died is asked of the next leader.
-func TestConnectionLostUnderARead(t *testing.T) {
+// The read is retried on the next leader.
+func TestConnectionLostDuringARead(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "v")
 	leader := h.Stores[0]
@@ -217,9 +214,8 @@ func TestConnectionLostUnderARead(t *testing.T) {
 	}
 }
 
-// Without hints and without the placement driver, the router finds the leader
-// by asking, and remembers it.
-func TestLeaderIsFoundByAsking(t *testing.T) {
+// Without hints or a placement driver, the router tries the replicas and caches the leader.
+func TestLeaderIsFoundByProbing(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.Hints(false)
 	h.Lead(1, 3)
@@ -309,8 +305,7 @@ func inTime(t *testing.T, call func() error) error {
 	return nil
 }
 
-// Two of three stores are dead and the third leads nothing: the client learns
-// which.
+// Two of three stores are dead and the third is not a leader.
 func TestNoQuorumNamesTheStores(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	h.put(t, "k", "v")
@@ -332,7 +327,7 @@ func TestNoQuorumNamesTheStores(t *testing.T) {
 }
 
 // One store is dead and the shard's leader answers BUSY for a while.
-func TestBusyIsWaitedFor(t *testing.T) {
+func TestABusyLeaderIsRetried(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	var n atomic.Int32
 	began := time.Now()
@@ -350,8 +345,7 @@ func TestBusyIsWaitedFor(t *testing.T) {
 	}
 }
 
-// A store that was asked in place of the leader is not waited for, however busy it is.
-func TestOnlyTheLeaderIsWaitedFor(t *testing.T) {
+func TestABusyFollowerIsSkipped(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	var broke atomic.Bool
 	h.Play(func(store ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {

@@ -42,9 +42,8 @@ func (h *fixture) scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error
 	}
 }
 
-// Whatever is asked, a scan gives what a sorted list of all keys would, while
-// leaders change under it and stores are busy.
-func TestScanIsTheSortedList(t *testing.T) {
+// Leaders change and stores are busy during the scans.
+func TestScanMatchesASortedModel(t *testing.T) {
 	h := open(t, 7, router.Config{ScanWindowBytes: 1}) // the smallest pages there are
 	model := h.fill(t)
 	h.trouble()
@@ -58,9 +57,8 @@ func TestScanIsTheSortedList(t *testing.T) {
 	})
 }
 
-// The same while others write: they may add what comes and goes, but every key
-// that stays is given once, in its place.
-func TestScanMissesNoKeyThatStays(t *testing.T) {
+// During concurrent writes, every unchanged key is returned once and in order.
+func TestScanMissesNoStableKey(t *testing.T) {
 	h := open(t, 7, router.Config{ScanWindowBytes: 1})
 	model := h.fill(t)
 	h.trouble()
@@ -205,8 +203,8 @@ func compare(t *rapid.T, got, want []*kvpb.Record) {
 	}
 }
 
-// A prefix that holds a whole tag lies in one shard, and only that is asked.
-func TestScanOfATagAsksOneShard(t *testing.T) {
+// A prefix that contains a whole tag maps to one shard.
+func TestScanOfATagReadsOneShard(t *testing.T) {
 	h := open(t, 16, router.Config{})
 	h.put(t, "{u1}a", "1")
 	h.put(t, "{u1}b", "2")
@@ -241,7 +239,7 @@ func TestScanStopsWhenShardRangeChanges(t *testing.T) {
 	}
 }
 
-// What a store gets wrong is noticed before it reaches a client.
+// An invalid page from a store never reaches the client.
 func TestScanVerifiesPages(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	record := func(key string) *kvpb.Record { return &kvpb.Record{Key: []byte(key)} }
@@ -294,9 +292,8 @@ func TestScansAreBounded(t *testing.T) {
 	}
 }
 
-// A page of a scan costs little more than what it returns: shards are asked for
-// their shares, not for the whole page each. Keys of one tag are the exception
-// that the share does not foresee; then pages double.
+// Each shard is asked for its share of a page, not for a whole page. If keys of one tag exceed
+// the share, the page size doubles.
 func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 	const shards, keys = 16, 3000
 	h := open(t, shards, router.Config{})
@@ -344,8 +341,7 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 	}
 }
 
-// A client may dawdle over what it has read, but not keep others from scanning.
-// It goes on behind the last record.
+// A slow reader must not block other scans. It resumes after its last record.
 func TestUnreadScanLosesItsSlot(t *testing.T) {
 	h := open(t, 4, router.Config{MaxScans: 1, ScanPatience: 50 * time.Millisecond})
 	const records = 6

@@ -14,11 +14,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Stores die and come back, leaders move, and the placement driver hears of it
-// late. Whatever a client is told must be true: what was acknowledged was
-// applied once, what was refused never, what is unknown at most once. It lasts
-// until something was sent again that had been applied.
-func TestAnswersAreTrueInAStorm(t *testing.T) {
+// Stores restart, leaders move and routes lag. Acknowledged writes must be applied once,
+// refused ones never, unknown ones at most once. The test runs until an applied write has been
+// retried.
+func TestOutcomesAreCorrectUnderRandomFaults(t *testing.T) {
 	h := open(t, 4, router.Config{DefaultTimeout: 2 * time.Second})
 	kv, err := client.Open(context.Background(), h.router.Addr(), client.Options{Timeout: 2 * time.Second})
 	if err != nil {

@@ -60,7 +60,7 @@ func collect(t testing.TB, s kvStream, n int) map[uint64]*kvpb.Response {
 	return answers
 }
 
-// A request that waits does not hold up those behind it.
+// A waiting request does not block later ones.
 func TestStreamAnswersOutOfOrder(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	release := make(chan struct{})
@@ -95,8 +95,7 @@ func TestStreamAnswersOutOfOrder(t *testing.T) {
 	}
 }
 
-// What fails in a stream fails alone.
-func TestStreamRefusesSingly(t *testing.T) {
+func TestStreamRequestsFailIndependently(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	s := h.stream(t)
 	m := gets(1, 1)
@@ -124,8 +123,7 @@ func TestStreamRefusesSingly(t *testing.T) {
 	}
 }
 
-// Requests that wait for the leader of a shard leave room on their stream.
-func TestAShardWithoutLeaderHoldsUpNoStream(t *testing.T) {
+func TestLeaderlessShardDoesNotBlockAStream(t *testing.T) {
 	h := open(t, 2, router.Config{MaxInflightPerStream: 100})
 	keys := keysOfStores(h, 2)
 	h.Lead(h.ShardOf(keys[0]), 0)
@@ -146,9 +144,8 @@ func TestAShardWithoutLeaderHoldsUpNoStream(t *testing.T) {
 	}
 }
 
-// A client that sends without end to stores that do not answer is not read from
-// beyond its share.
-func TestStreamHoldsBackAGreedyClient(t *testing.T) {
+// While the stores do not respond, the router stops reading from a client at its limit.
+func TestStreamLimitsRequestsInFlight(t *testing.T) {
 	h := open(t, 4, router.Config{MaxInflightPerStream: 50})
 	var seen atomic.Int32
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -179,8 +176,8 @@ func TestStreamHoldsBackAGreedyClient(t *testing.T) {
 	client.Wait()
 }
 
-// Large requests are held back by their bytes, long before their number.
-func TestStreamHoldsBackLargeRequests(t *testing.T) {
+// Large requests reach the byte limit long before the count limit.
+func TestStreamLimitsBytesInFlight(t *testing.T) {
 	h := open(t, 16, router.Config{})
 	var seen atomic.Int32
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -216,8 +213,7 @@ func TestStreamHoldsBackLargeRequests(t *testing.T) {
 	client.Wait()
 }
 
-// The router stays only so many requests ahead of what a client has read.
-func TestStreamHoldsBackAClientThatDoesNotRead(t *testing.T) {
+func TestStreamLimitsUnreadResponses(t *testing.T) {
 	// gRPC buffers two messages of at most 4 MiB. All answers together are below the
 	// bound on bytes, so only the bound on requests can hold them back.
 	const limit, buffered, requests = 8, 8, 30

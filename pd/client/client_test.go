@@ -225,7 +225,7 @@ func TestACallFollowsTheHintAndRemembersTheLeader(t *testing.T) {
 	}
 }
 
-func TestTwoDriversThatNameEachOtherDoNotSendACallInCircles(t *testing.T) {
+func TestCircularLeaderHintsDoNotLoop(t *testing.T) {
 	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
 	a.setLeads(false, b.addr)
 	b.setLeads(false, a.addr)
@@ -241,7 +241,7 @@ func TestTwoDriversThatNameEachOtherDoNotSendACallInCircles(t *testing.T) {
 	}
 }
 
-func TestARefusalIsNotRepeated(t *testing.T) {
+func TestARefusedCallIsNotRetried(t *testing.T) {
 	a := startPD(t, "127.0.0.1:0")
 	a.refusal = status.Error(codes.FailedPrecondition, "store 5 was removed")
 	c := open(t, nil, a.addr)

@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A leader that tells others an address which leads nowhere from here is reached
-// through the one that named it.
-func TestALeaderThatCannotBeReachedIsCalledThroughAnother(t *testing.T) {
+// The client cannot reach the leader's advertised address, so it calls the driver that sent
+// the hint.
+func TestAnUnreachableLeaderIsCalledThroughAFollower(t *testing.T) {
 	a := startPD(t, "127.0.0.1:0")
 	a.passes = true
 	a.setLeads(false, "127.0.0.1:1")
@@ -26,9 +26,8 @@ func TestALeaderThatCannotBeReachedIsCalledThroughAnother(t *testing.T) {
 	}
 }
 
-// A process that was told of one driver finds the others when that one is gone,
-// though they came up only after it had begun.
-func TestAStreamOutlivesTheOnlyEndpointThatWasNamed(t *testing.T) {
+// The client is configured with one driver. The others start after the client.
+func TestAStreamFailsOverToDiscoveredEndpoints(t *testing.T) {
 	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
 	tell := func(others ...string) {
 		a.mu.Lock()

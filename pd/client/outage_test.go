@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-func TestRegisterWaitsForADriverAndTellsTheCauseOnce(t *testing.T) {
+func TestRegisterWaitsForADriverAndLogsTheCauseOnce(t *testing.T) {
 	ports, err := listen.FreePorts(1) // it stays free for the driver that comes late
 	if err != nil {
 		t.Fatal(err)
@@ -45,8 +45,7 @@ func TestRegisterWaitsForADriverAndTellsTheCauseOnce(t *testing.T) {
 	}
 }
 
-// The placement driver was away so long that the pauses have grown to hours.
-// The activity that finds that it is back spares all others the rest of theirs.
+// After a long outage the backoffs last hours. The first call that succeeds wakes all others.
 func TestOneSuccessEndsEveryBackoff(t *testing.T) {
 	a := startPD(t, "127.0.0.1:0")
 	c, err := Open([]string{a.addr}, Options{MaxBackoff: time.Hour})

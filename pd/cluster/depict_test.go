@@ -42,7 +42,7 @@ func TestAPictureShowsWhatPlacementNeeds(t *testing.T) {
 	}
 }
 
-func TestAPictureOfSilence(t *testing.T) {
+func TestAPictureShowsSilentStores(t *testing.T) {
 	w := painted(t)
 	for range 7 {
 		w.pass(time.Second)
@@ -68,8 +68,8 @@ func TestAPictureOfSilence(t *testing.T) {
 	}
 }
 
-// A machine was restarted, and with its memory its replicas lost their names. How
-// long it was away says nothing of how long they will need to get new ones.
+// A reboot loses the logs, so the replicas need new IDs. The downtime does not count toward
+// the time allowed for that.
 func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {
 	w := painted(t)
 	look := func(seconds int, reporting ...int) time.Duration {
@@ -97,7 +97,7 @@ func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {
 	}
 }
 
-func TestALeaderThatIsNotHeardLeadsNothingInAPicture(t *testing.T) {
+func TestAPictureOmitsASilentLeader(t *testing.T) {
 	w := painted(t)
 	w.pass(6 * time.Second)
 	w.report(2, false)
@@ -106,7 +106,7 @@ func TestALeaderThatIsNotHeardLeadsNothingInAPicture(t *testing.T) {
 	}
 }
 
-func TestNothingIsPlannedOnAnEtcdThatForgot(t *testing.T) {
+func TestNothingIsPlannedAfterEtcdLosesData(t *testing.T) {
 	w := painted(t)
 	r := running(2, 2, 2, 9)
 	r.Epoch.Generation = 2 // only generation 1 was promised
@@ -116,8 +116,8 @@ func TestNothingIsPlannedOnAnEtcdThatForgot(t *testing.T) {
 	}
 }
 
-// A new term knows nothing, and must not take what it has not heard for lost.
-func TestANewTermSettlesWhenAllHaveReportedOrHadTheTime(t *testing.T) {
+// A new term must not treat unreported replicas as lost.
+func TestANewTermWaitsForAllReportsOrATimeout(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	young := New(0xc1, w.settings, 10, w.now)
@@ -161,7 +161,7 @@ func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 	}
 }
 
-func TestAStoreThatComesAndGoesIsUnsteadyForAWhile(t *testing.T) {
+func TestAFlappingStoreIsTemporarilyUnsteady(t *testing.T) {
 	w := newWorld(t)
 	for range 2 {
 		if w.Picture(w.now).Store(2).Unsteady {
@@ -180,7 +180,7 @@ func TestAStoreThatComesAndGoesIsUnsteadyForAWhile(t *testing.T) {
 	}
 }
 
-// Each time it loses what it leads, though its stream does not end.
+// The store loses its leaders each time, although its stream stays open.
 func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 	w := newWorld(t)
 	runs := func(seconds int) (unsteady bool) {
@@ -205,8 +205,8 @@ func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 	}
 }
 
-// An administrator may have the driver wait longer before a store counts as disconnected.
-func TestASilentStoreIsNotSaidToBeUp(t *testing.T) {
+// An administrator can raise the timeout after which a store counts as disconnected.
+func TestASilentStoreIsNotReportedAsUp(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	timing := DefaultTiming
@@ -220,7 +220,7 @@ func TestASilentStoreIsNotSaidToBeUp(t *testing.T) {
 	})
 }
 
-func TestAStoreWhoseStreamEndedIsGivenNothing(t *testing.T) {
+func TestAStoreIsAbsentOnceItsStreamEnds(t *testing.T) {
 	w := newWorld(t)
 	old := w.sessions[2]
 	w.connect(2, 1)
@@ -238,7 +238,7 @@ func TestAStoreWhoseStreamEndedIsGivenNothing(t *testing.T) {
 	}
 }
 
-func TestASlowStoreIsFoundAndForgiven(t *testing.T) {
+func TestASlowStoreIsDetectedAndRecovers(t *testing.T) {
 	w := newWorld(t)
 	write := func(micros ...uint64) bool {
 		for range 12 {
@@ -268,7 +268,7 @@ func TestASlowStoreIsFoundAndForgiven(t *testing.T) {
 	}
 }
 
-func TestAStoreSaysHowManyReplicasItTakes(t *testing.T) {
+func TestAStoreReportsItsReplicaLimit(t *testing.T) {
 	w := newWorld(t)
 	if err := w.Hear(w.sessions[1], &pdpb.StoreReport{Stats: &pdpb.StoreStats{MaxReplicas: 8}}, w.now); err != nil {
 		t.Fatal(err)
@@ -277,7 +277,7 @@ func TestAStoreSaysHowManyReplicasItTakes(t *testing.T) {
 	w.wants(w.Picture(w.now).Store(2).MaxReplicas, 0)
 }
 
-func TestTrafficIsWhatTheLeaderCounts(t *testing.T) {
+func TestTrafficComesFromLeaderReports(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	served := uint64(0)
@@ -299,7 +299,7 @@ func TestTrafficIsWhatTheLeaderCounts(t *testing.T) {
 	}
 }
 
-func TestARemovedStoreIsNotHeardAnyMore(t *testing.T) {
+func TestARemovedStoreCannotReport(t *testing.T) {
 	w := newWorld(t)
 	record := proto.CloneOf(w.stores[3].record)
 	record.State = metapb.StoreState_STORE_STATE_REMOVED
@@ -315,9 +315,9 @@ func TestARemovedStoreIsNotHeardAnyMore(t *testing.T) {
 	}
 }
 
-// Orders that placement wants go beside those that follow from promises, and
-// not after the shard was recovered.
-func TestWhatPlacementOrdersIsSent(t *testing.T) {
+// They are sent with the instructions derived from etcd's records, but not after the shard is
+// recovered.
+func TestPlacementInstructionsAreSent(t *testing.T) {
 	w := painted(t)
 	order := &pdpb.Order{Shard: w.shards[1].record, Step: &pdpb.Order_RaiseFence{RaiseFence: &pdpb.RaiseFence{}}}
 	w.Order(map[ident.StoreID][]*pdpb.Order{1: {order}})

@@ -30,7 +30,7 @@ func (w *world) passReporting(d time.Duration) {
 	}
 }
 
-func TestEveryProblemOfAStoreIsAFindingAndOutlastsIt(t *testing.T) {
+func TestStoreProblemsAreReportedEvenAfterItDisconnects(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	for _, kind := range append(pdpb.ProblemKinds(), "of_a_later_release") {
@@ -58,7 +58,7 @@ func TestAStoreThatCannotVoteMakesStoppingAnotherUnsafe(t *testing.T) {
 	}
 }
 
-func TestTheDeathOfALeaderIsReportedAtOnceAndUntilAnotherLeads(t *testing.T) {
+func TestADeadLeaderIsReportedUntilTheNextElection(t *testing.T) {
 	const orphan = "1 shard has reported no leader since a store disconnected"
 	w := newWorld(t)
 	w.form()
@@ -86,7 +86,7 @@ func TestTheSilenceOfANewStoreCountsFromItsFirstRegistration(t *testing.T) {
 		"its log says whether its start failed; start it again, or `miructl store remove 4`")
 }
 
-func TestAStoreHasTimeToFollowAMoveOfAnOldShard(t *testing.T) {
+func TestAStoreGetsAGracePeriodAfterAShardMoves(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.passReporting(time.Hour)

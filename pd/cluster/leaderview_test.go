@@ -75,9 +75,8 @@ func TestTheNewestReportWins(t *testing.T) {
 
 func list(reports ...*pdpb.ReplicaReport) []*pdpb.ReplicaReport { return reports }
 
-// Stores report each in its own order, but nothing orders them among each
-// other. Whatever the interleaving, the newest reign and configuration win, and
-// the last reign's leader is the one who leads it, unless it stepped down.
+// Reports are ordered per store only. In any interleaving the newest term and configuration
+// win, and that term's leader leads unless it stepped down.
 func TestTheLeaderViewDoesNotDependOnReportOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHistory(t)

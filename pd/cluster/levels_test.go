@@ -31,7 +31,7 @@ func upgradedWorld(t *testing.T) *world {
 	return w
 }
 
-func TestEachKindOfProcessBlocksTheRaiseByName(t *testing.T) {
+func TestAnyOldProcessBlocksTheLevelRaiseAndIsListed(t *testing.T) {
 	for want, block := range map[string]func(*world){
 		"store 2 supports only level 1":    func(w *world) { w.restartAt(2, 3, 0) },
 		"store 3 is not connected":         func(w *world) { w.Hangup(w.sessions[3]) },
@@ -97,7 +97,7 @@ func TestTheHeartbeatOfAStoreThatIsTooOldIsRefused(t *testing.T) {
 	}
 }
 
-func TestANewClusterStartsAtTheLevelOfItsOldestFounder(t *testing.T) {
+func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 	w := upgradedWorld(t)
 	if l := w.FoundingLevel(w.StoreIDs()); l != level.Newest {
 		t.Errorf("new stores start at level %d", l)

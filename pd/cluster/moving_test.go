@@ -26,7 +26,7 @@ func moved() (*metapb.Shard, map[ident.StoreID]*pdpb.ReplicaReport) {
 	return record, reports
 }
 
-func TestAStoreLeavesWhenNothingCanBringItBack(t *testing.T) {
+func TestAStoreLeavesAShardOnlyOnceItCannotRejoin(t *testing.T) {
 	fence := &metapb.Fence{Term: 9, Number: 3}
 	for _, c := range []struct {
 		name  string
@@ -65,7 +65,7 @@ func TestAStoreLeavesWhenNothingCanBringItBack(t *testing.T) {
 	}
 }
 
-func TestCreateAndDiscardFollowFromWhatIsPromised(t *testing.T) {
+func TestCreateAndDiscardFollowTheShardRecord(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.register(4, 1)
@@ -98,8 +98,7 @@ func TestCreateAndDiscardFollowFromWhatIsPromised(t *testing.T) {
 	w.wants(w.orders(3), "")
 }
 
-// A replica that waits in a generation which has ended would be a dead member. It
-// is created again, and not offered to the group before.
+// Such a replica would be a dead member. It must be recreated before it is added to the group.
 func TestAWaitingReplicaOfAnOldGenerationIsRecreated(t *testing.T) {
 	w := newWorld(t)
 	w.form()
@@ -134,7 +133,7 @@ func TestAWaitingReplicaOfAnOldGenerationIsRecreated(t *testing.T) {
 	w.wants(w.Picture(w.now).Shard(1).Waiting, []ident.PeerID{ident.PeerID(waiting.Peer)})
 }
 
-func TestAStoreThatLeftIsNotFormedAgain(t *testing.T) {
+func TestAStoreThatLeftGetsNoFormInstruction(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	r := running(1, 1, 1, 1)
@@ -201,8 +200,7 @@ func TestAStoreIsSafeToStopWhileAMajorityStays(t *testing.T) {
 	safe(1, "no leader")
 }
 
-// A follower that waits for a snapshot, or lacks much of the log, runs and is
-// of no use: nothing is written until it has caught up.
+// A follower that waits for a snapshot or lags far behind cannot help to commit writes.
 func TestAStoreIsNotSafeToStopWhileAnotherCatchesUp(t *testing.T) {
 	w := painted(t) // store 3 lacks 9,990 entries of shard 1
 	for _, store := range []ident.StoreID{1, 2} {
@@ -222,8 +220,8 @@ func TestAStoreIsNotSafeToStopWhileAnotherCatchesUp(t *testing.T) {
 	}
 }
 
-// Whatever is reported: if a store is safe to stop, then every configuration
-// that some replica holds has a majority of voters that run elsewhere.
+// For any reports: if a store is safe to stop, every replica's configuration has a majority of
+// running voters on other stores.
 func TestSafeToStopKeepsAMajorityOfEveryConfiguration(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		reports := map[ident.StoreID]*pdpb.ReplicaReport{}

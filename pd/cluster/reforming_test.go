@@ -87,8 +87,8 @@ func TestAShardThatLostItsLogsIsSealedAndRecovered(t *testing.T) {
 	w.wants(w.resolveOnce(), (*metapb.Shard)(nil))
 }
 
-// In the middle of a move, most of those are dead who could end it. Whether
-// anybody can still be elected is asked of each for its own configuration.
+// Stores die during a move. Each replica's own configuration decides whether it can still be
+// elected.
 func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 	voter, learner, outgoing := metapb.PeerRole_PEER_ROLE_VOTER, metapb.PeerRole_PEER_ROLE_LEARNER, metapb.PeerRole_PEER_ROLE_OUTGOING
 	is := func(r *pdpb.ReplicaReport, at uint64, first, second, third metapb.PeerRole) *pdpb.ReplicaReport {
@@ -154,8 +154,8 @@ func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 	}
 }
 
-// Each case says what is wrong with the story above, and what is made of it.
-func TestWhenAShardIsNotSealed(t *testing.T) {
+// Each case varies the scenario above and states the expected decision.
+func TestConditionsThatPreventSealing(t *testing.T) {
 	for name, change := range map[string]func(w *world){
 		"its leader was heard a moment ago": func(w *world) { w.shards[1].lastLed = w.now.Add(-time.Second) },
 		"two names may still act": func(w *world) {
@@ -195,7 +195,7 @@ func sealedWorld(t *testing.T, reports ...*pdpb.ReplicaReport) *world {
 	return w
 }
 
-func TestWhatIsFormedAndWhatIsRefused(t *testing.T) {
+func TestRecoveryDecisions(t *testing.T) {
 	change := func(r *pdpb.ReplicaReport, how func(*pdpb.ReplicaReport)) *pdpb.ReplicaReport {
 		how(r)
 		return r
@@ -250,7 +250,7 @@ func TestAnAbsentStoreStaysAMemberWithItsOldReplicaID(t *testing.T) {
 	w.wants(w.orders(3), "Form 1") // it still acts in generation 1
 }
 
-func TestAStoreIsToldToActAgainWhenItsAttemptWasRetired(t *testing.T) {
+func TestAStoreIsUnsealedWhenARecoveryAttemptIsAbandoned(t *testing.T) {
 	w := sealedWorld(t, told(1, 5, 5))
 	w.pass(2 * time.Minute) // the others say nothing any more
 	w.report(1, false)
@@ -271,8 +271,8 @@ func TestAPowerLossIsReported(t *testing.T) {
 	}
 }
 
-// The next leader decides the same, from the promise and the reports alone.
-func TestTheNextDriverGoesOnWhereTheLastOneStopped(t *testing.T) {
+// The next leader reaches the same decision from the record and the reports alone.
+func TestTheNextDriverResumesARecovery(t *testing.T) {
 	w := sealedWorld(t, told(1, 5, 5), told(2, 7, 5), told(3, 6, 5))
 	next := New(0xc1, w.settings, 10, w.now)
 	for i := 1; i <= 3; i++ {
@@ -353,10 +353,9 @@ func TestAShardWithALeaderIsNotRecovered(t *testing.T) {
 	w.wants(w.Recovery(9, nil, w.now).Obstacle, "there is no shard 9")
 }
 
-// Whatever prefixes of one history the stores of a shard have, and whichever of
-// them led last and answered from what it has applied: a shard is never formed
-// below what was answered.
-func TestNothingAnsweredIsBelowTheBase(t *testing.T) {
+// The stores hold arbitrary prefixes of one history. Any of them may have led last and
+// acknowledged the writes that it applied.
+func TestTheRecoveryBaseCoversAcknowledgedWrites(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.SampledFrom([]int{1, 3, 5}).Draw(rt, "stores")
 		terms := rapid.SliceOfN(rapid.IntRange(0, 3), 1, 12).Draw(rt, "terms of the entries") // increments

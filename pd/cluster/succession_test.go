@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A driver that took over tells what it waits for, not that all is lost or all
-// is well.
+// After a takeover the driver reports that it is waiting, not that the cluster is healthy or
+// lost.
 func TestANewTermWaitsForTheFirstReports(t *testing.T) {
 	w := newWorld(t)
 	w.form()
@@ -50,8 +50,8 @@ func (w *world) succeed() {
 	w.View = successor
 }
 
-// Shard 1 has moved from stores 2 and 3 to 4 and 5, which die, and with them its
-// leader. The next driver hears of it from store 1 alone.
+// Shard 1 moved from stores 2 and 3 to 4 and 5, which die with its leader. Only store 1
+// reports it to the next driver.
 func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 	w := newWorld(t)
 	w.form()
@@ -84,7 +84,7 @@ func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 	w.wants(w.ShardStatuses([]ident.ShardID{1}, w.now)[0].Outage, "stores 4 and 5 disconnected; start stores 4 and 5 again")
 }
 
-func TestATakeoverEndsThoughAStoreIsGone(t *testing.T) {
+func TestATakeoverCompletesDespiteALostStore(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.register(4, 1)

@@ -130,7 +130,7 @@ func (w *world) wants(got, want any) {
 	}
 }
 
-func TestAShardIsNamedFormedAndRun(t *testing.T) {
+func TestAShardIsReservedFormedAndStarted(t *testing.T) {
 	w := newWorld(t)
 	w.wants(w.phase(w.now), PhaseForming)
 	w.wants(w.orders(1), "Reserve 1, Reserve 2")
@@ -154,9 +154,8 @@ func TestAShardIsNamedFormedAndRun(t *testing.T) {
 	w.wants(w.orders(3), "Form 1, Reserve 2")
 }
 
-// Store 3 was there when the shards were planned, and dies before it names
-// anything.
-func TestAShardIsFormedWithoutGoneStores(t *testing.T) {
+// Store 3 dies after the shards are planned and before it reports any replica ID.
+func TestAShardIsFormedWithoutLostStores(t *testing.T) {
 	w := newWorld(t)
 	w.pass(DownAfter)
 	w.report(1, false, reserved(1, 1))
@@ -195,7 +194,7 @@ func TestAReplicaIDMustBelongToItsStore(t *testing.T) {
 	}
 }
 
-func TestOneStreamSpeaksForAStore(t *testing.T) {
+func TestAStoreHasOneActiveStream(t *testing.T) {
 	w := newWorld(t)
 	old := w.sessions[1]
 	w.connect(1, 1)
@@ -209,7 +208,7 @@ func TestOneStreamSpeaksForAStore(t *testing.T) {
 	}
 }
 
-func TestAHeartbeatMustComeFromWhomItClaims(t *testing.T) {
+func TestAHeartbeatWithAFalseIdentityIsRefused(t *testing.T) {
 	w := newWorld(t)
 	for name, spoil := range map[string]func(*pdpb.RegisterRequest){
 		"wrong cluster":      func(r *pdpb.RegisterRequest) { r.Cluster = 5 },
@@ -229,7 +228,7 @@ func TestAHeartbeatMustComeFromWhomItClaims(t *testing.T) {
 	}
 }
 
-func TestWatchersHearTheLatestStateOnce(t *testing.T) {
+func TestWatchersReceiveTheLatestStateOnce(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	all := w.Routes(nil, w.now)
@@ -266,7 +265,7 @@ func TestWatchersHearTheLatestStateOnce(t *testing.T) {
 	}
 }
 
-func TestStatesFollowSilence(t *testing.T) {
+func TestStoreStateFollowsHeartbeatAge(t *testing.T) {
 	w := newWorld(t)
 	state := func() metapb.StoreState { return w.StoreStatuses(w.now)[0].Store.State }
 	w.wants(state(), metapb.StoreState_STORE_STATE_UP)
@@ -297,7 +296,7 @@ func TestFullyReplicatedFollowsTheReplicaSetting(t *testing.T) {
 	w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
 }
 
-func TestAHealthyClusterHasNoFindings(t *testing.T) {
+func TestAHealthyClusterHasNoIssues(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	for range 60 {
@@ -313,7 +312,7 @@ func TestAHealthyClusterHasNoFindings(t *testing.T) {
 	w.wants(status.ShardsFullyReplicated, 2)
 }
 
-func TestAShardWithoutQuorumIsFoundWithItsCause(t *testing.T) {
+func TestQuorumLossIsReportedWithItsCause(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	for range 14 { // stores 2 and 3 are gone
@@ -332,7 +331,7 @@ func TestAShardWithoutQuorumIsFoundWithItsCause(t *testing.T) {
 	w.wants(w.Status(w.now).ShardsWithLeader, 0)
 }
 
-func TestFindingsNameWhatKeepsAShardFromRunning(t *testing.T) {
+func TestIssuesExplainWhyAShardIsDown(t *testing.T) {
 	w := newWorld(t)
 	w.pass(6 * time.Second)
 	for s := 1; s <= 3; s++ {
@@ -350,7 +349,7 @@ func TestFindingsNameWhatKeepsAShardFromRunning(t *testing.T) {
 	w.wants(w.Status(w.now).ShardsFullyReplicated, 1)
 }
 
-func TestNothingIsOrderedForAShardThatIsAheadOfItsPromise(t *testing.T) {
+func TestAShardAheadOfItsRecordGetsNoInstructions(t *testing.T) {
 	w := newWorld(t)
 	w.report(1, false, running(1, 1, 1, 4)) // generation 1; etcd says 0
 	w.wants(w.orders(2), "Reserve 2")
@@ -359,7 +358,7 @@ func TestNothingIsOrderedForAShardThatIsAheadOfItsPromise(t *testing.T) {
 	}
 }
 
-func TestTwoStoresAtOneAddressAreFound(t *testing.T) {
+func TestDuplicateStoreAddressesAreReported(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.PromiseStore(&metapb.Store{Id: 4, Addr: "10.0.0.2:7600", State: metapb.StoreState_STORE_STATE_UP, Boot: 1}, 100)
@@ -368,9 +367,9 @@ func TestTwoStoresAtOneAddressAreFound(t *testing.T) {
 	}
 }
 
-// What a store is ordered is looked for among the shards that concern it alone.
-// It must be the same as if all were looked at, however shards come and go.
-func TestAStoreIsOrderedAllThatConcernsIt(t *testing.T) {
+// A store's instructions are derived from its own shards only. They must match a scan of all
+// shards, however shards move.
+func TestThePerStoreIndexMissesNoInstruction(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)
 		w.form()

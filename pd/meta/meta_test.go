@@ -53,7 +53,7 @@ func admit(t *testing.T, term *Term, req *pdpb.RegisterRequest) Store {
 	return s
 }
 
-func TestADirectoryGetsOneStoreIDForEver(t *testing.T) {
+func TestADirectoryAlwaysGetsTheSameStoreID(t *testing.T) {
 	etcd := member.Client(t)
 	term := newTerm(t, etcd, "a")
 	first := admit(t, term, request("x", 1, 10))
@@ -91,7 +91,7 @@ func TestStoreIDsAreNeverReused(t *testing.T) {
 	}
 }
 
-func TestNumbersOfOperatorsAreNeverReused(t *testing.T) {
+func TestOperationIDsAreNeverReused(t *testing.T) {
 	etcd := member.Client(t)
 	for _, want := range []uint64{0, 100, 200} {
 		term := newTerm(t, etcd, "pd")
@@ -180,9 +180,9 @@ func TestADeposedLeaderWritesNothing(t *testing.T) {
 	}
 }
 
-// Two drivers that were given one name do not depose each other. One that comes
-// back at its address need not wait for its former lease.
-func TestOnlyAFormerLifeIsDeposed(t *testing.T) {
+// Two drivers with the same name do not depose each other. One that restarts at its address
+// need not wait for its old lease.
+func TestADriverDeposesOnlyItsOwnPreviousProcess(t *testing.T) {
 	etcd := member.Client(t)
 	first := newTerm(t, etcd, "pd-1")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -199,7 +199,7 @@ func TestOnlyAFormerLifeIsDeposed(t *testing.T) {
 
 // A leader may die after any step; the next one must end up with the same
 // shards.
-func TestAFoundingIsResumedAfterAnyStep(t *testing.T) {
+func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 	const shards = 2*chunk + 5
 	stores := []ident.StoreID{4, 2, 9, 7}
 	etcd := member.Client(t)
@@ -307,7 +307,7 @@ func TestAShardIsFormedOnce(t *testing.T) {
 	}
 }
 
-func TestTheClusterIsMadeOnce(t *testing.T) {
+func TestTheClusterIsCreatedOnce(t *testing.T) {
 	etcd := member.Client(t)
 	term := newTerm(t, etcd, "a")
 	made, err := term.EnsureCluster(t.Context(), settings(16))
@@ -345,7 +345,7 @@ func TestARestartedCandidateDoesNotWaitForItsOldLease(t *testing.T) {
 	}
 }
 
-func TestFollowersLearnWhoLeads(t *testing.T) {
+func TestFollowersLearnTheLeader(t *testing.T) {
 	etcd := member.Client(t)
 	first := newTerm(t, etcd, "a")
 	ctx, cancel := context.WithCancel(t.Context())

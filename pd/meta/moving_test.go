@@ -33,7 +33,7 @@ func formedShard(t *testing.T, term *Term) Shard {
 	return formed[0]
 }
 
-func TestStoresComeIntoAShardAndLeaveIt(t *testing.T) {
+func TestStoresJoinAndLeaveAShard(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	before := formedShard(t, term)
 	wants := func(s Shard, err error, stores ...uint64) {
@@ -75,7 +75,7 @@ func TestADeposedLeaderChangesNoStores(t *testing.T) {
 	}
 }
 
-func TestThereIsABoundOnStoresOfAShard(t *testing.T) {
+func TestStoresPerShardAreBounded(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	s := formedShard(t, term)
 	var err error

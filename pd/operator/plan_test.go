@@ -83,9 +83,9 @@ func TestPlans(t *testing.T) {
 	}
 }
 
-// The configuration after every prefix, and each half of a joint one for
-// itself, has a majority of live voters; a voter was a live learner before; the
-// leader never removes itself; and the last configuration is the one aimed at.
+// After every step the configuration, and each half of a joint one, has a majority of live
+// voters. New voters were live learners, the leader never removes itself, and the plan reaches
+// its target.
 func TestEveryPrefixOfAPlanKeepsAQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from, to := drawLayout(t, "from"), drawLayout(t, "to")

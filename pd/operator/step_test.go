@@ -39,8 +39,8 @@ func stores(n int) *cluster.Picture {
 	return cluster.NewPicture(p)
 }
 
-// What was safe when it was planned may no longer be when its turn comes.
-func TestAChangeIsCountedAgainWhenItIsOrdered(t *testing.T) {
+// A step that was safe when planned may be unsafe when it runs.
+func TestQuorumIsRecheckedBeforeAChangeIsSent(t *testing.T) {
 	for _, c := range []struct {
 		shard string
 		dead  []ident.StoreID
@@ -62,7 +62,7 @@ func TestAChangeIsCountedAgainWhenItIsOrdered(t *testing.T) {
 	}
 }
 
-func TestANewcomerIsPromisedNamedAndTakenIn(t *testing.T) {
+func TestANewReplicaIsRecordedCreatedAndAdded(t *testing.T) {
 	sh, step := shardOf("1* 2 3"), AddLearner{4}
 	if act := step.Act(sh); act == nil || act.Host != 4 || act.Order != nil {
 		t.Fatalf("first of all it is promised, not %+v", act)
@@ -85,9 +85,8 @@ func TestANewcomerIsPromisedNamedAndTakenIn(t *testing.T) {
 	}
 }
 
-// Anything that takes the leadership back from the store that it was given to, or
-// gives it back to the one that shall leave: the step is taken again.
-func TestAStepThatWasUndoneIsTakenAgain(t *testing.T) {
+// Leadership leaves the transfer target, or returns to the outgoing store.
+func TestAnUndoneStepIsRepeated(t *testing.T) {
 	p, from := stores(4), shardOf("1* 2 3")
 	op, err := New(p, from, parse("2 3 4"), "test", "why not")
 	if err != nil {
@@ -123,7 +122,7 @@ func TestAStepThatWasUndoneIsTakenAgain(t *testing.T) {
 	}
 }
 
-func TestAnOperatorEndsWithAReason(t *testing.T) {
+func TestAnOperationEndsWithAReason(t *testing.T) {
 	begin := func() (*Controller, *cluster.Picture) {
 		p := stores(4)
 		op, err := New(p, shardOf("1* 2 3"), parse("1 2 4"), "test", "")

@@ -23,7 +23,7 @@ func storesLabelled(names ...string) *cluster.Picture {
 	return cluster.NewPicture(p)
 }
 
-func TestAnUnreadLabelIsReportedOnlyIfItLooksLikeAMistake(t *testing.T) {
+func TestAnUnusedLabelIsReportedOnlyIfItLooksLikeAMistake(t *testing.T) {
 	for labels, want := range map[string]int{
 		"ZONE": 1, "zon": 1, "zones": 1, "zome": 1, "Znoe": 1, "zone rak": 1,
 		"owner": 0, "cost": 0, "track": 0, "role": 0, "zone Zone": 0,

@@ -26,7 +26,7 @@ func fiveStores() cluster.Picture {
 	return p
 }
 
-func TestEachFilterRefusesAndSaysWhy(t *testing.T) {
+func TestEachFilterRejectsWithAReason(t *testing.T) {
 	for _, c := range []struct {
 		filter, why string
 		spoil       func(s *Scene, store *cluster.StoreInfo)
@@ -62,7 +62,7 @@ func TestEachFilterRefusesAndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestUrgentQuestionsMayUseTheWholeLimit(t *testing.T) {
+func TestUrgentPlacementsMayUseTheWholeLimit(t *testing.T) {
 	s := NewScene(cluster.NewPicture(fiveStores()), Rules{}.WithDefaults())
 	s.Accounts[1].Incoming = 3
 	for _, urgent := range []bool{true, false} {
@@ -72,7 +72,7 @@ func TestUrgentQuestionsMayUseTheWholeLimit(t *testing.T) {
 	}
 }
 
-func TestTheBestHostStandsApartAndCarriesLeast(t *testing.T) {
+func TestTheBestHostIsMostIsolatedAndLeastLoaded(t *testing.T) {
 	s := NewScene(cluster.NewPicture(fiveStores()), Rules{}.WithDefaults())
 	q := &Question{Shard: &s.Shards[0], Kept: []ident.StoreID{1}}
 	s.Accounts[2].Replicas, s.Accounts[4].Replicas = 2, 1
@@ -93,7 +93,7 @@ func TestTheBestHostStandsApartAndCarriesLeast(t *testing.T) {
 	}
 }
 
-func TestWantedIsOddUnlessAskedFor(t *testing.T) {
+func TestTheReplicaTargetIsOddUnlessConfigured(t *testing.T) {
 	for _, c := range []struct{ replicas, stores, want int }{
 		{3, 0, 1}, {3, 1, 1}, {3, 2, 1}, {3, 3, 3}, {3, 9, 3}, {5, 4, 3}, {5, 5, 5}, {2, 2, 2}, {4, 3, 3}, {4, 4, 4},
 	} {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestSettingsAreReadAndWrittenInTheSameWords(t *testing.T) {
+func TestSettingsRoundTrip(t *testing.T) {
 	values := map[string]string{}
 	for _, s := range Settings() {
 		values[s.Name] = s.Value(Rules{}.WithDefaults())

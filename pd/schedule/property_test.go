@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Whatever fails, returns, fills, joins and is drained while operators are under
-// way, no order loses a quorum (model.check judges each one); and once all is
-// well again, every shard comes to its full number, with nothing left behind.
+// Stores fail, return, fill, join and drain during operations. No instruction may lose a
+// quorum (model.check). After the faults every shard must be fully replicated, without
+// leftovers.
 func TestNoSequenceOfFailuresPlansTheLossOfAQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawModel(t)

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/pd/operator"
 )
 
-// A new store reports, and no other store can reach it: it stays empty, so it
-// always looks like the best place.
+// A new store reports, but its peers cannot reach it. It stays empty, so it always looks like
+// the best target.
 func TestAnUnreachableStoreDoesNotBlockRepair(t *testing.T) {
 	m := newModel(4, 16)
 	settle(t, m)

@@ -48,7 +48,7 @@ func (m *model) full(t *testing.T, n int) {
 	}
 }
 
-func TestAFourthStoreFillsUpWithAsFewMovesAsCanBe(t *testing.T) {
+func TestAFourthStoreIsFilledWithMinimalMoves(t *testing.T) {
 	m := newModel(3, 64)
 	settle(t, m)
 	m.join(nil)
@@ -116,7 +116,7 @@ func TestADrainedStoreIsEmptiedAtFullReplication(t *testing.T) {
 	}
 }
 
-func TestALostStoreIsRebuiltElsewhereAndNotBefore(t *testing.T) {
+func TestReplicasAreRebuiltOnlyOnceTheirStoreIsLost(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
 	m.kill(2)
@@ -138,9 +138,9 @@ func TestALostStoreIsRebuiltElsewhereAndNotBefore(t *testing.T) {
 	}
 }
 
-// A store has left a group and cannot give its replica up, because a voter died
-// before it knew; and it is the only one that could take the dead one's place.
-func TestALostVoterDoesNotKeepItsSuccessorWaiting(t *testing.T) {
+// A store has left a group but cannot discard its replica, because a voter died before it saw
+// the change. Only that store can replace the voter.
+func TestALostVoterDoesNotBlockItsReplacement(t *testing.T) {
 	m := newModel(4, 0)
 	sh := m.addShard(1<<20, 1, 2, 3)
 	sh.hosts = append(sh.hosts, 4)
@@ -237,7 +237,7 @@ func zones(names ...string) *model {
 	return m
 }
 
-func TestReplicasSpreadOverZonesAndALostZoneCramsNothing(t *testing.T) {
+func TestZoneIsolationDuringAndAfterAZoneOutage(t *testing.T) {
 	for _, level := range []string{"zone", ""} {
 		m := zones("a", "a", "b", "b", "c", "c")
 		m.rules.Isolation = level
@@ -288,7 +288,7 @@ func (m *model) zonesOf(sh *mShard) string {
 	return strings.Join(all, "")
 }
 
-func TestWeightIsAShare(t *testing.T) {
+func TestLoadIsProportionalToWeight(t *testing.T) {
 	m := newModel(4, 100)
 	m.store(1).Weight = 0.5
 	settle(t, m)
@@ -303,8 +303,7 @@ func TestWeightIsAShare(t *testing.T) {
 	}
 }
 
-// A store of little weight has its share with no replica at all, and carries less
-// than any other. That must not keep others from theirs.
+// A store with a low weight meets its share with no replica and is always the least loaded.
 func TestALowWeightStoreDoesNotBlockBalancing(t *testing.T) {
 	m := newModel(3, 16)
 	m.join(nil).Weight = 0.02
@@ -327,7 +326,7 @@ func TestALowWeightStoreDoesNotBlockBalancing(t *testing.T) {
 	}
 }
 
-func TestAFullDiskTakesNothing(t *testing.T) {
+func TestPlacementStopsBeforeADiskIsFull(t *testing.T) {
 	m := newModel(3, 64)
 	m.join(nil)
 	m.store(4).CapacityBytes, m.store(4).AvailableBytes = 100<<20, 25<<20
@@ -372,7 +371,7 @@ func TestAPausedSchedulerPlansNothing(t *testing.T) {
 	}
 }
 
-func TestATimedOutOperatorKeepsItsLearner(t *testing.T) {
+func TestATimedOutOperationKeepsItsLearner(t *testing.T) {
 	m := newModel(4, 12)
 	settle(t, m)
 	for _, sh := range m.shards {

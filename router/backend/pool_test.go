@@ -42,9 +42,8 @@ func newPool(t *testing.T, c backend.Config) *backend.Pool {
 	return p
 }
 
-// Calls to a store over several streams share messages, and each finds its
-// answer.
-func TestCallsShareMessages(t *testing.T) {
+// Calls over several streams are batched, and each gets its own response.
+func TestCallsAreBatched(t *testing.T) {
 	for _, streams := range []int{1, 4} {
 		c := routertest.New(t, 1, 8)
 		var mu sync.Mutex
@@ -77,8 +76,8 @@ func TestCallsShareMessages(t *testing.T) {
 	}
 }
 
-// A store that moved is reached at its new address; one that left is let go,
-// and calls in flight there are settled.
+// A moved store is reached at its new address. A removed store's streams are closed and its
+// pending calls complete.
 func TestStoresMoveAndLeave(t *testing.T) {
 	c := routertest.New(t, 2, 1)
 	p := newPool(t, backend.Config{})

@@ -37,8 +37,8 @@ func puts(keys ...string) (ops []client.Op) {
 	return ops
 }
 
-// A shard may have done its part when the router died. That it refuses the batch
-// when it comes again does not undo that; what the log refused does.
+// A shard may have applied its part before the router died. A refusal of the retry resolves
+// the outcome only if it comes from the log.
 func TestUnknownOutcomeOfBatchStaysUnknown(t *testing.T) {
 	for reason, want := range map[kvpb.Reason]error{
 		kvpb.Reason_REASON_NO_QUORUM:      client.ErrUnknown,
@@ -62,9 +62,8 @@ func TestUnknownOutcomeOfBatchStaysUnknown(t *testing.T) {
 	}
 }
 
-// What a shard refused for the moment is sent again, and nothing else is: by the
-// store's time if the client's clock is wrong.
-func TestAPartOfABatchThatWasRefusedIsSentAgain(t *testing.T) {
+// The retry uses the store's time if the client's clock is wrong.
+func TestOnlyTheRefusedPartOfABatchIsRetried(t *testing.T) {
 	for _, o := range []client.Options{{}, {NoSession: true}} {
 		for _, reason := range []kvpb.Reason{kvpb.Reason_REASON_CLOCK_SKEW, kvpb.Reason_REASON_SHUTTING_DOWN, kvpb.Reason_REASON_BUSY} {
 			if o.NoSession && reason == kvpb.Reason_REASON_CLOCK_SKEW {
@@ -96,7 +95,7 @@ func TestAPartOfABatchThatWasRefusedIsSentAgain(t *testing.T) {
 	}
 }
 
-// A batch ends in time, and says of each write what came of it.
+// The batch returns on time, with an outcome for each write.
 func TestABatchWaitsForABusyShardUntilItsDeadline(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{Timeout: 100 * time.Millisecond}, f)

@@ -47,8 +47,8 @@ func open(t *testing.T, o client.Options, routers ...*fake) *client.Client {
 	return c
 }
 
-// A former value that the answer had no room for is not an empty one.
-func TestAFormerValueThatWasLeftOut(t *testing.T) {
+// The value is omitted because the response is full.
+func TestAnOmittedPreviousValueIsNotEmpty(t *testing.T) {
 	f := start(t, newData())
 	f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
 		was := &kvpb.Record{Key: []byte("k"), Version: 5, ValueOmitted: true}
@@ -60,9 +60,8 @@ func TestAFormerValueThatWasLeftOut(t *testing.T) {
 	}
 }
 
-// Who gave a write up may use the memory of its key and value again, whatever
-// becomes of the write.
-func TestAWriteThatWasGivenUpKeepsItsValue(t *testing.T) {
+// The caller may reuse key and value even if the write still takes effect.
+func TestBuffersOfACancelledWriteCanBeReused(t *testing.T) {
 	f, changed := start(t, newData()), atomic.Int32{}
 	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
 		if r.GetPut() != nil && r.GetPut().Value[0] != '1' {
@@ -112,9 +111,8 @@ func TestEveryCall(t *testing.T) {
 	}
 }
 
-// Without a session, unknown outcomes are returned and not retried.
-// What an Expire asks for reaches the router, alone and in a batch.
-func TestAnExpireIsRestricted(t *testing.T) {
+// Covers single calls and batches.
+func TestExpireOptionsReachTheRouter(t *testing.T) {
 	f := start(t, newData())
 	asked := make(chan *kvpb.ExpireRequest, 1)
 	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
@@ -138,7 +136,7 @@ func TestAnExpireIsRestricted(t *testing.T) {
 	}
 }
 
-func TestUnknownWritesAreNotRepeated(t *testing.T) {
+func TestUnknownWritesAreNotRetriedWithoutASession(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{NoSession: true}, f)
 	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
@@ -152,8 +150,8 @@ func TestUnknownWritesAreNotRepeated(t *testing.T) {
 	}
 }
 
-// With one, they are sent again until the outcome is known, and take effect once.
-func TestUnknownWritesOfASessionAreRepeated(t *testing.T) {
+// They are retried until the outcome is known, and take effect once.
+func TestUnknownWritesAreRetriedInASession(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
 	var asked atomic.Int32
@@ -169,7 +167,7 @@ func TestUnknownWritesOfASessionAreRepeated(t *testing.T) {
 	}
 }
 
-// Once an attempt is open, a refusal of a later one does not close it.
+// A refused retry does not resolve the outcome of an earlier attempt.
 func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
@@ -191,7 +189,7 @@ func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 	}
 }
 
-// A client whose clock is wrong takes the store's word for the time.
+// The client adopts the store's time.
 func TestAWrongClockIsCorrected(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
@@ -216,8 +214,8 @@ func TestAWrongClockIsCorrected(t *testing.T) {
 	}
 }
 
-// A clock that lags may make a first attempt look like one that was forgotten. That
-// happens once, and not to every write.
+// A lagging clock can make a first attempt look expired. That must happen once, not on every
+// write.
 func TestAClockThatLagsIsCorrected(t *testing.T) {
 	f := start(t, newData())
 	store := uint64(time.Now().Add(time.Minute).UnixMilli())
@@ -247,7 +245,7 @@ func TestAClockThatLagsIsCorrected(t *testing.T) {
 }
 
 // The router dies after it applied a write and before it answered.
-func TestRouterDiesUnderAWrite(t *testing.T) {
+func TestRouterDiesDuringAWrite(t *testing.T) {
 	d := newData()
 	first, second := start(t, d), start(t, d)
 	c := open(t, client.Options{}, first, second)
@@ -293,8 +291,8 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// A router that has no routes yet, or stops, is passed over; nothing is lost.
-func TestRefusalsOfARouterAreTriedElsewhere(t *testing.T) {
+// The client skips a router that has no routes yet or is stopping.
+func TestRefusedCallsAreRetriedOnAnotherRouter(t *testing.T) {
 	d := newData()
 	first, second := start(t, d), start(t, d)
 	var refused atomic.Int32
@@ -349,7 +347,7 @@ func TestContexts(t *testing.T) {
 	}
 }
 
-// What no message has room for is refused, and the calls of others do not suffer.
+// An oversized call does not affect other calls.
 func TestACallThatIsTooLargeIsRefused(t *testing.T) {
 	f := start(t, newData())
 	arrived, answer := make(chan struct{}), make(chan struct{})
@@ -378,9 +376,8 @@ func TestACallThatIsTooLargeIsRefused(t *testing.T) {
 	}
 }
 
-// An age that somebody computed may come out below zero: then no state is young
-// enough, and not any.
-func TestAStaleReadOfLessThanNoAge(t *testing.T) {
+// A computed age can be negative. It must not be treated as unlimited.
+func TestNegativeStalenessAllowsNoStaleRead(t *testing.T) {
 	f := start(t, newData())
 	asked := make(chan *kvpb.Stale, 1)
 	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
@@ -393,8 +390,7 @@ func TestAStaleReadOfLessThanNoAge(t *testing.T) {
 	}
 }
 
-// Calls that are made together share messages.
-func TestCallsShareMessages(t *testing.T) {
+func TestConcurrentCallsAreBatched(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
 	var wg sync.WaitGroup
@@ -411,7 +407,7 @@ func TestCallsShareMessages(t *testing.T) {
 	}
 }
 
-func TestOpenSaysWhatIsWrong(t *testing.T) {
+func TestOpenReportsTheCause(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 	defer cancel()
 	for _, routers := range []string{"", " , ", "127.0.0.1:1"} {

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A scan goes on behind its last key when a router fails, in both directions,
-// within its limit, without repeating a key.
+// When a router fails, a scan resumes after its last key, in both directions, within its limit
+// and without duplicates.
 func TestScanResumes(t *testing.T) {
 	d := newData()
 	for i := range 100 {
@@ -66,8 +66,7 @@ func TestScanFailsOverFromUnresponsiveRouter(t *testing.T) {
 	}
 }
 
-// Each call for a range deletion goes on behind the last, and tells stores that
-// it comes behind it.
+// Each call resumes after the previous one and tells the stores that it supersedes it.
 func TestDeleteRangeResumes(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
@@ -82,8 +81,8 @@ func TestDeleteRangeResumes(t *testing.T) {
 	}
 }
 
-// Who gives a range deletion up does not know whether it has removed anything.
-func TestADeletionThatWasGivenUpIsNotRefused(t *testing.T) {
+// It may already have deleted keys.
+func TestACancelledDeleteRangeIsNotRefused(t *testing.T) {
 	f := start(t, newData())
 	c := open(t, client.Options{}, f)
 	f.stop(t)

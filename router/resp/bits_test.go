@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-func TestBitOffsetsEndWithTheLargestValue(t *testing.T) {
+func TestBitOffsetsAreLimitedByTheValueSize(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := redistest.Dial(t, addr)
 	c.Send(pipeline("setbit k 33554431 1", "getbit k 33554431", "strlen k", "setbit k 33554432 1", "getbit k 33554432"))

@@ -38,7 +38,7 @@ func TestExcessClientIsRejected(t *testing.T) {
 	redistest.Dial(t, addr).Do("ping")
 }
 
-func TestACommandTooLargeIsReadOverAndRefused(t *testing.T) {
+func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := redistest.Dial(t, addr)
 	large := strings.Repeat("v", 17<<20)
@@ -62,7 +62,7 @@ func TestACommandTooLargeIsReadOverAndRefused(t *testing.T) {
 	}
 }
 
-func TestClientsTogetherHoldOnlySoMuch(t *testing.T) {
+func TestTotalClientMemoryIsBounded(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	value := strings.Repeat("v", 4<<20)
@@ -123,9 +123,8 @@ func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	waittest.Until(t, "the one that does not read is gone", func() bool { return s.Clients() == 1 })
 }
 
-// The answer to a command of many keys leaves as it is written, and is never here
-// as a whole beside the values.
-func TestALargeAnswerIsNotGathered(t *testing.T) {
+// The reply to a multi-key command is never buffered whole in addition to its values.
+func TestALargeReplyIsStreamed(t *testing.T) {
 	const value, keys = 1 << 20, 20
 	c := play(t, generous{newModel(), make([]byte, value)}, strings.NewReader(script("mget"+strings.Repeat(" a", keys))))
 	if c.heard.Len() < keys*value || c.largest > 3*value {
@@ -133,7 +132,7 @@ func TestALargeAnswerIsNotGathered(t *testing.T) {
 	}
 }
 
-// The time is for a part of an answer: a slow line gets a large one whole.
+// The write timeout applies to each part of a reply, not to the whole.
 func TestSlowReaderStaysConnected(t *testing.T) {
 	const patience = time.Second // less than the whole takes
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.WriteTimeout = patience })
@@ -157,7 +156,7 @@ func TestSlowReaderStaysConnected(t *testing.T) {
 	}
 }
 
-func TestHalfARequestAndGone(t *testing.T) {
+func TestClientDisconnectsMidRequest(t *testing.T) {
 	s, addr := serve(t, newModel(), nil)
 	for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$100000\r\nabc", "PIN", `set a "`} {
 		c := redistest.Dial(t, addr)
@@ -167,9 +166,8 @@ func TestHalfARequestAndGone(t *testing.T) {
 	waittest.Until(t, "all are gone", func() bool { return s.Clients() == 0 })
 }
 
-// A command that has begun must go on, be it ever so slowly sent; who has none
-// in flight may be silent for as long as he likes.
-func TestHalfACommandIsNotWaitedForForEver(t *testing.T) {
+// A partial command must make progress. An idle connection never times out.
+func TestAPartialCommandTimesOut(t *testing.T) {
 	s, addr := serve(t, newModel(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
 	silent := redistest.Dial(t, addr)
 	silent.Do("ping")
@@ -198,7 +196,7 @@ func TestHalfACommandIsNotWaitedForForEver(t *testing.T) {
 	}
 }
 
-// However slow a client is, it is served if it goes on.
+// A client is served as long as it makes progress.
 func TestASlowClientIsServed(t *testing.T) {
 	t.Parallel()
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
@@ -215,7 +213,7 @@ func TestASlowClientIsServed(t *testing.T) {
 	}
 }
 
-func TestAStopLetsCommandsEnd(t *testing.T) {
+func TestShutdownDrainsCommands(t *testing.T) {
 	m := newModel()
 	s, addr := serve(t, m, nil)
 	idle, busy := redistest.Dial(t, addr), redistest.Dial(t, addr)
@@ -238,8 +236,8 @@ func TestAStopLetsCommandsEnd(t *testing.T) {
 	<-stopped
 }
 
-// TestWhatIsNotTheProtocol sends input as it is to Redis and to us.
-func TestWhatIsNotTheProtocol(t *testing.T) {
+// Both servers get the same raw input.
+func TestProtocolErrorsMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
 	_, addr := serve(t, newModel(), nil)
 	for _, input := range []string{
@@ -257,7 +255,7 @@ func TestWhatIsNotTheProtocol(t *testing.T) {
 		if got != want || (gotErr == nil) != (wantErr == nil) {
 			t.Errorf("%.60q: redis says %q (%v), this one %q (%v)", input, want, wantErr, got, gotErr)
 		}
-		if len(input) < 100 && replies(t, input) != want { // long lines: TestTheLineLimitDoesNotDependOnCuts
+		if len(input) < 100 && replies(t, input) != want { // long lines: TestTheLineLimitDoesNotDependOnInputSplits
 			t.Errorf("%q: the reply to the input in parts is not %q", input, want)
 		}
 		if !strings.HasPrefix(want, "-ERR Protocol") {
@@ -326,9 +324,8 @@ func (forgetful) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Re
 	respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}})
 }
 
-// Most connections of a pool are idle most of the time. What they did last takes no
-// memory any more.
-func TestAnIdleClientHoldsNothing(t *testing.T) {
+// Pooled connections are mostly idle, so they must release the memory of their last command.
+func TestAnIdleClientHoldsNoBuffers(t *testing.T) {
 	const clients = 20
 	_, addr := serve(t, forgetful{newModel()}, nil)
 	var keys []string
@@ -378,8 +375,8 @@ func (g generous) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.R
 	respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}})
 }
 
-// Many small values are as much as a large one.
-func TestOneCommandCannotAskForEverything(t *testing.T) {
+// Many small values count as much as one large value.
+func TestMemoryPerCommandIsBounded(t *testing.T) {
 	_, addr := serve(t, generous{newModel(), make([]byte, 30<<10)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	c := redistest.Dial(t, addr)
 	mget := []string{"mget"}
@@ -397,8 +394,8 @@ func TestOneCommandCannotAskForEverything(t *testing.T) {
 	}
 }
 
-// What GETDEL has removed is told, however much is held, and counts.
-func TestFormerValuesCount(t *testing.T) {
+// GETDEL returns the deleted value even when the budget is exhausted.
+func TestPreviousValuesCountTowardTheBudget(t *testing.T) {
 	_, addr := serve(t, generous{newModel(), make([]byte, 4<<20)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	greedy, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	var commands []string

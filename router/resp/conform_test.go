@@ -8,10 +8,9 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 )
 
-// TestAnswersAreThoseOfRedis runs random sequences of commands here and on a
-// redis-server and compares the answers, byte for byte where docs/redis.md
-// names no difference.
-func TestAnswersAreThoseOfRedis(t *testing.T) {
+// Random command sequences run here and on a redis-server. Replies must match byte for byte,
+// except where docs/redis.md lists a difference.
+func TestRepliesMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
 	_, addr := serve(t, newModel(), nil)
 	seeds, steps := 40, 500

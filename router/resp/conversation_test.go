@@ -117,8 +117,7 @@ func withinLimits(t *testing.T, r *kvpb.Request) {
 	}
 }
 
-// What the checker of answers is good for.
-func TestWhatIsNoAnswerIsFound(t *testing.T) {
+func TestTheReplyCheckerRejectsMalformedReplies(t *testing.T) {
 	for text, well := range map[string]bool{
 		"": true, "+OK\r\n": true, "*2\r\n:1\r\n$-1\r\n": true, "%1\r\n+a\r\n_\r\n": true,
 		"+OK": false, "*2\r\n:1\r\n": false, "$3\r\nab\r\n": false, "OK\r\n": false, "+OK\r\n+": false, "+a\nb\r\n": false, ":x\r\n": false, "$2\r\nabcd": false,

@@ -30,9 +30,8 @@ func (e *endless) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvp
 	}
 }
 
-// Who loses patience and comes again leaves no scan behind: the router has few places
-// for them.
-func TestAScanEndsWhenItsClientLeaves(t *testing.T) {
+// A client that times out and reconnects must not leak one of the router's few scan slots.
+func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
 	m := &endless{model: newModel(), release: make(chan struct{})}
 	s, addr := serve(t, m, nil)
 	for _, command := range []string{"keys *", "scan 0", "dbsize", "randomkey"} {
@@ -51,9 +50,8 @@ func TestAScanEndsWhenItsClientLeaves(t *testing.T) {
 	}
 }
 
-// Some end their side behind the last command, as "printf ... | nc -N" does, and read
-// the answer.
-func TestAClientThatSendsNoMoreIsAnswered(t *testing.T) {
+// Some clients close their sending side after the last command, as "printf ... | nc -N" does.
+func TestAHalfClosedConnectionGetsItsReplies(t *testing.T) {
 	m := &endless{model: newModel(), release: make(chan struct{})}
 	_, addr := serve(t, m, nil)
 	for _, want := range []string{"-ERR the client ended its side of the connection, and the answer did not come within 1s: keep it open\r\n", "*0\r\n"} {
@@ -73,9 +71,8 @@ func TestAClientThatSendsNoMoreIsAnswered(t *testing.T) {
 	}
 }
 
-// All who ask for the number of keys share a walk: it goes on as long as one of them is
-// there.
-func TestTheKeysAreCountedForThoseWhoStay(t *testing.T) {
+// Concurrent key counts share one scan.
+func TestAKeyCountContinuesWhileAnyClientWaits(t *testing.T) {
 	m := &endless{model: newModel(), release: make(chan struct{})}
 	s, addr := serve(t, m, nil)
 	var all []*redistest.Conn

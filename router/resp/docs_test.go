@@ -13,8 +13,8 @@ const stringsAndGeneric = `append decr decrby get getdel getex getrange getset i
 	copy del dump exists expire expireat expiretime keys migrate move object persist pexpire pexpireat pexpiretime pttl
 	randomkey rename renamenx restore scan sort sort_ro touch ttl type unlink wait`
 
-// TestTheDocumentListsWhatIsServed holds docs/redis.md to the table of commands.
-func TestTheDocumentListsWhatIsServed(t *testing.T) {
+// The test reads docs/redis.md.
+func TestDocsMatchTheCommandTable(t *testing.T) {
 	text, err := os.ReadFile("../../docs/redis.md")
 	if err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func (f failing) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.
 	f.model.Start(ctx, r, respond)
 }
 
-func TestFailuresSayWhatTheyMayHaveDone(t *testing.T) {
+func TestErrorsStateTheOutcome(t *testing.T) {
 	f := failing{newModel(), map[string]kvpb.Reason{
 		"down": kvpb.Reason_REASON_NO_QUORUM, "lost": kvpb.Reason_REASON_CONNECTION_LOST,
 		"busy": kvpb.Reason_REASON_BUSY, "early": kvpb.Reason_REASON_NOT_READY,

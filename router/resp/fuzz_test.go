@@ -126,8 +126,8 @@ func slowly(p, key []byte) bool {
 	return ok && slowly(rest, key[1:])
 }
 
-// What is read over may end anywhere within what is read at once.
-func TestACommandIsReadOverInParts(t *testing.T) {
+// The skipped bytes may end anywhere in the read buffer.
+func TestACommandIsSkippedAcrossReads(t *testing.T) {
 	stream := []byte("*2\r\n$3\r\nGET\r\n$190\r\n" + strings.Repeat("k", 190) + "\r\nPING\r\n")
 	for n := 1; n < 50; n++ {
 		got, err := readAll(t, stream, n)

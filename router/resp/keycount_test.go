@@ -27,7 +27,7 @@ func (w *walks) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.
 }
 
 // One scan runs at a time, and no count is older than its request.
-func TestTheKeysAreCountedForAllWhoWait(t *testing.T) {
+func TestConcurrentKeyCountsShareAScan(t *testing.T) {
 	m := &walks{model: newModel(), reached: make(chan struct{}), release: make(chan struct{})}
 	s, addr := serve(t, m, nil)
 	first := redistest.Dial(t, addr)

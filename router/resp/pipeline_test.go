@@ -84,7 +84,7 @@ func pipeline(commands ...string) string {
 	return b.String()
 }
 
-func TestAPipelineTravelsSideBySideAndIsAnsweredInOrder(t *testing.T) {
+func TestAPipelineRunsConcurrentlyAndRepliesInOrder(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
@@ -103,7 +103,7 @@ func TestAPipelineTravelsSideBySideAndIsAnsweredInOrder(t *testing.T) {
 	}
 }
 
-func TestWhatConcernsOneKeyKeepsItsOrder(t *testing.T) {
+func TestCommandsOnOneKeyRunInOrder(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
@@ -124,7 +124,7 @@ func TestWhatConcernsOneKeyKeepsItsOrder(t *testing.T) {
 	}
 }
 
-func TestWritesOfOneKeyInARowAreOneRequest(t *testing.T) {
+func TestConsecutiveWritesOfOneKeyAreMerged(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
@@ -145,9 +145,8 @@ func TestWritesOfOneKeyInARowAreOneRequest(t *testing.T) {
 	}
 }
 
-// However many commands of a pipeline show the former value of a key, each shows
-// all of it.
-func TestLargeFormerValuesAreShownWhole(t *testing.T) {
+// This holds for any number of such commands in a pipeline.
+func TestLargePreviousValuesAreReturnedInFull(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
@@ -186,7 +185,7 @@ func TestReadsOfOneKeyShareARequest(t *testing.T) {
 	}
 }
 
-func TestASlowAnswerHoldsUpOnlyWhatStandsBehindIt(t *testing.T) {
+func TestASlowReplyDelaysOnlyLaterReplies(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)
@@ -201,7 +200,7 @@ func TestASlowAnswerHoldsUpOnlyWhatStandsBehindIt(t *testing.T) {
 	c.Answer()
 }
 
-func TestACommandOfManyKeysIsCarriedOutInPortions(t *testing.T) {
+func TestAMultiKeyCommandRunsInChunks(t *testing.T) {
 	m := newModel()
 	_, addr := serve(t, m, nil)
 	c := redistest.Dial(t, addr)

@@ -20,8 +20,8 @@ func client(t *testing.T, addr string, proto int) *redis.Client {
 	return c
 }
 
-// TestAScanReturnsEveryKeyThatStays walks while other keys come and go.
-func TestAScanReturnsEveryKeyThatStays(t *testing.T) {
+// Other keys are written and deleted during the scan.
+func TestAScanReturnsEveryStableKey(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := client(t, addr, 3)
 	ctx := context.Background()
@@ -56,7 +56,7 @@ func TestAScanReturnsEveryKeyThatStays(t *testing.T) {
 	}
 }
 
-func TestAScanForABeginningLooksOnlyThere(t *testing.T) {
+func TestAPrefixScanReadsOnlyItsRange(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := redistest.Dial(t, addr)
 	for i := range 100 {
@@ -69,7 +69,7 @@ func TestAScanForABeginningLooksOnlyThere(t *testing.T) {
 	}
 }
 
-func TestACursorThatIsNotKnownIsAnError(t *testing.T) {
+func TestAnUnknownCursorIsAnError(t *testing.T) {
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.MaxCursors = 2 })
 	c := client(t, addr, 2)
 	ctx := context.Background()
@@ -97,9 +97,8 @@ func TestACursorThatIsNotKnownIsAnError(t *testing.T) {
 	}
 }
 
-// A scan leaves cursors behind with every step. They do not push out those that others
-// are about to use.
-func TestAQuickScanDoesNotEndASlowOne(t *testing.T) {
+// Every step of a scan leaves a used cursor in the cache.
+func TestAFastScanDoesNotEvictOtherCursors(t *testing.T) {
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.MaxCursors = 5 })
 	c := client(t, addr, 2)
 	ctx := context.Background()
@@ -123,7 +122,7 @@ func TestAQuickScanDoesNotEndASlowOne(t *testing.T) {
 	}
 }
 
-func TestEveryKeyMayBeTheRandomOne(t *testing.T) {
+func TestRandomKeyCanReturnAnyKey(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := redistest.Dial(t, addr)
 	if got := c.Do("randomkey"); got != "$-1\r\n" {
@@ -147,7 +146,7 @@ func TestEveryKeyMayBeTheRandomOne(t *testing.T) {
 	t.Fatalf("never drawn: %v", missing)
 }
 
-func TestFlushOnlyWhereItIsAllowed(t *testing.T) {
+func TestFlushMustBeEnabled(t *testing.T) {
 	_, addr := serve(t, newModel(), func(c *resp.Config) { c.AllowFlush = false })
 	c := redistest.Dial(t, addr)
 	c.Do("set", "a", "1")

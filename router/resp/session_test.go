@@ -47,7 +47,7 @@ func TestHelloChoosesTheProtocol(t *testing.T) {
 	}
 }
 
-func TestQuitEndsBehindWhatWasSentBefore(t *testing.T) {
+func TestQuitWaitsForEarlierCommands(t *testing.T) {
 	_, addr := serve(t, newModel(), nil)
 	c := redistest.Dial(t, addr)
 	c.Send(pipeline("set a 1", "quit", "set a 2"))
@@ -165,7 +165,7 @@ func TestGoRedisConnectsAndWorks(t *testing.T) {
 	}
 }
 
-// A page in somebody's browser can send HTTP requests with any body to any port.
+// A web page can send HTTP requests with any body to any port.
 func TestCrossSiteHTTPRequestCannotWrite(t *testing.T) {
 	const body = "SET a evil\r\n"
 	for _, request := range []string{

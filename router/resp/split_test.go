@@ -52,7 +52,7 @@ func repliesOf(t *testing.T, addr, input string) string {
 	}
 }
 
-func TestRepliesAreThoseOfRedisWhereverInputIsCut(t *testing.T) {
+func TestRepliesMatchRedisForAnyInputSplit(t *testing.T) {
 	redis := redistest.Redis(t)
 	for _, commands := range []string{
 		"multi; set a 1; discard; get a",
@@ -80,7 +80,7 @@ func TestRepliesAreThoseOfRedisWhereverInputIsCut(t *testing.T) {
 
 // Random sequences cover all commands on keys. Those whose replies depend on the
 // clock or on chance are left out.
-func TestRandomPipelinesDoNotDependOnCuts(t *testing.T) {
+func TestRandomPipelinesDoNotDependOnInputSplits(t *testing.T) {
 	stable := map[string]bool{}
 	for name := range strings.FieldsSeq(`append decr decrby get getdel getrange getset incr incrby incrbyfloat mget mset msetnx setnx
 		setrange strlen substr del unlink exists touch type keys dbsize persist hello reset ping echo select auth`) {
@@ -100,7 +100,7 @@ func TestRandomPipelinesDoNotDependOnCuts(t *testing.T) {
 	}
 }
 
-func TestTheLineLimitDoesNotDependOnCuts(t *testing.T) {
+func TestTheLineLimitDoesNotDependOnInputSplits(t *testing.T) {
 	const limit = 64 << 10
 	for _, line := range []struct{ before, start, end string }{{"", "echo ", "\n"}, {"", "*", "\r\n"}, {"*1\r\n", "$", "\r\n"}} {
 		for _, length := range []int{limit, limit + 1, limit + 1000} {

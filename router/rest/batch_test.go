@@ -40,8 +40,8 @@ func TestBatch(t *testing.T) {
 	h.do("POST", "/v1/batch", `{"operations":[]}`).want(t, http.StatusOK).says(t, `{"applied":true,"answers":[]}`)
 }
 
-// A former value that the answer had no room for is not an empty one.
-func TestAFormerValueThatWasLeftOut(t *testing.T) {
+// The value is omitted because the response is full.
+func TestAnOmittedPreviousValueIsNotEmpty(t *testing.T) {
 	r := recordOf(&kvpb.Record{Key: []byte("k"), Version: 5, ValueOmitted: true}, false)
 	if got, err := json.Marshal(r); err != nil || string(got) != `{"key":"k","value_omitted":true,"version":"5"}` {
 		t.Errorf("%s %v", got, err)
@@ -73,8 +73,7 @@ func (p punctual) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*k
 	return p.store.BatchWrite(ctx, r)
 }
 
-// A batch has all its time, however slowly it came.
-func TestABatchOverASlowLine(t *testing.T) {
+func TestUploadTimeDoesNotCountTowardABatchTimeout(t *testing.T) {
 	const timeout = 500 * time.Millisecond
 	h := open(t, Config{DefaultTimeout: timeout})
 	h.server.http.Handler.(*handler).config.KV = punctual{h.store}
@@ -94,7 +93,7 @@ func TestABatchOverASlowLine(t *testing.T) {
 	}
 }
 
-func TestBatchesThatAreRefused(t *testing.T) {
+func TestInvalidBatchesAreRefused(t *testing.T) {
 	h := open(t, Config{MaxBatchBytes: 100 << 10})
 	for name, body := range map[string]string{
 		"nothing":               ``,
@@ -131,8 +130,8 @@ func TestBatchesThatAreRefused(t *testing.T) {
 	h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"\ufffd","value":"\uFFFD�"}]}`).want(t, http.StatusOK)
 }
 
-// What is too much is refused before it has grown.
-func TestABatchOfTooManyTakesNoMemory(t *testing.T) {
+// The batch is refused before its operations use much memory.
+func TestAnOversizedBatchIsRefusedEarly(t *testing.T) {
 	body := []byte(`{"operations":[` + strings.Repeat(`{},`, 1<<20) + `{}]}`)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -153,8 +152,8 @@ func (unreadable) BatchGet(context.Context, *kvpb.BatchGetRequest) (*kvpb.BatchG
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "as the test says")
 }
 
-// Reads behind writes must not make the writes' answers disappear.
-func TestReadsOfABatchFailAlone(t *testing.T) {
+// A failed read must not hide the results of the writes.
+func TestReadsOfABatchFailIndependently(t *testing.T) {
 	h := open(t, Config{})
 	h.server.http.Handler.(*handler).config.KV = unreadable{h.store}
 	got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"a"}]}`)

@@ -174,7 +174,7 @@ func (l *pipeListener) Accept() (c net.Conn, err error) {
 func (*pipeListener) Close() error   { return nil }
 func (*pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-func TestResponsesDoNotDependOnCuts(t *testing.T) {
+func TestResponsesDoNotDependOnInputSplits(t *testing.T) {
 	const host, chunked = " HTTP/1.1\r\nHost: x\r\n", "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n1\r\nb\r\n0\r\n"
 	sized := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(oneWrite), oneWrite)
 	input := "PUT /v1/kv/k" + host + chunked + "\r\n" +

@@ -174,7 +174,7 @@ func (g got) message() string {
 	return f.Error.Message
 }
 
-// The document is valid, and lists what is served: no less and no more.
+// The document is valid and lists exactly the served routes.
 func TestOpenAPIDocumentMatchesRoutes(t *testing.T) {
 	doc := readDocument(t)
 	if err := doc.Validate(context.Background()); err != nil {

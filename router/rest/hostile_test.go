@@ -52,7 +52,7 @@ func TestExcessClientIsRejected(t *testing.T) {
 }
 
 // A body that is announced but not sent blocks no other request.
-func TestABodyTakesRoomAsItArrives(t *testing.T) {
+func TestABodyReservesMemoryAsItArrives(t *testing.T) {
 	h := open(t, Config{MaxValueBytes: 1 << 20, MaxBatchBytes: 1 << 20, MaxBodyBytes: 2 << 20, BodyPatience: time.Minute})
 	for range 10 {
 		dial(t, h, "PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\r\nhalf")
@@ -94,8 +94,7 @@ func TestStalledBodyTimesOut(t *testing.T) {
 	}
 }
 
-// How long a request may take to arrive says nothing of how long it may take.
-func TestARequestOutlivesItsTimeToArrive(t *testing.T) {
+func TestTheReadTimeoutDoesNotLimitExecution(t *testing.T) {
 	t.Parallel()
 	const arrives = 2 * time.Second
 	h := open(t, Config{HeaderTimeout: arrives, ReadTimeout: arrives})
@@ -111,8 +110,7 @@ func TestARequestOutlivesItsTimeToArrive(t *testing.T) {
 	}
 }
 
-// An empty body sets no read deadline.
-func TestAnEmptyValueIsNotGivenUp(t *testing.T) {
+func TestAnEmptyBodySetsNoReadDeadline(t *testing.T) {
 	const patience = 50 * time.Millisecond
 	h := open(t, Config{BodyPatience: patience})
 	h.hold = make(chan struct{})
@@ -155,7 +153,7 @@ func TestUnreadValuesAreBounded(t *testing.T) {
 }
 
 // A client that asks to close the connection gets the error even if its body is not read.
-func TestARefusalArrivesThoughTheBodyIsOnItsWay(t *testing.T) {
+func TestARefusalArrivesDuringAnUpload(t *testing.T) {
 	h := open(t, Config{MaxBatchBytes: 100 << 10})
 	for _, size := range []int{100<<10 + 1, 4 << 20} {
 		body := strings.Repeat("x", size)

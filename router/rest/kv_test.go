@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Whatever bytes a key and a value have, they come back as they were.
-func TestBytesComeBack(t *testing.T) {
+func TestArbitraryBytesRoundTrip(t *testing.T) {
 	h := open(t, Config{})
 	for _, key := range []string{"plain", "a/b", "/", "a//b", "..", "./x", "100%", "a b+c", "\x00\xff", "ключ", "?q=1&r#f", "trailing/", strings.Repeat("\xfe", 4096)} {
 		value := "value of " + key + "\x00\r\n\xff"
@@ -33,7 +32,7 @@ func TestBytesComeBack(t *testing.T) {
 	}
 }
 
-// A path that HTTP would clean is another key: it is refused, and not redirected.
+// Cleaning a path would change the key, so the request is refused, not redirected.
 func TestAPathIsNotCleaned(t *testing.T) {
 	h := open(t, Config{})
 	for _, path := range []string{"/v1/kv/a//b", "/v1/kv/a/./b", "/v1/kv/a/../b", "//v1/kv/a"} {
@@ -65,9 +64,8 @@ func TestConditions(t *testing.T) {
 	h.do("DELETE", "/v1/kv/k", "").want(t, http.StatusOK).says(t, `{"applied":true,"existed":false}`)
 }
 
-// A condition that cannot be kept is refused: a write without it would be a
-// lost update.
-func TestConditionsThatCannotBeKept(t *testing.T) {
+// Ignoring a condition could lose an update.
+func TestUnsupportedConditionsAreRefused(t *testing.T) {
 	h := open(t, Config{})
 	for _, headers := range [][]string{
 		{"If-Match: W/\"5\""},
@@ -86,7 +84,7 @@ func TestConditionsThatCannotBeKept(t *testing.T) {
 	}
 }
 
-func TestReadsAnswerConditionsAndRanges(t *testing.T) {
+func TestReadsSupportConditionsAndRanges(t *testing.T) {
 	h := open(t, Config{})
 	tag := h.do("PUT", "/v1/kv/k", "0123456789").want(t, http.StatusOK).header.Get("ETag")
 	if got := h.do("GET", "/v1/kv/k", "", "If-None-Match: "+tag).want(t, http.StatusNotModified); got.body != "" {
@@ -165,7 +163,7 @@ func TestUnknownParametersAreRefused(t *testing.T) {
 	}
 }
 
-// What the original Miruvor promised, these routes do.
+// These routes behave as in the original Miruvor.
 func TestTheOriginalRoutes(t *testing.T) {
 	h := open(t, Config{})
 	h.do("GET", "/", "").want(t, http.StatusOK)
@@ -187,8 +185,8 @@ func TestTheOriginalRoutes(t *testing.T) {
 	}
 }
 
-// A client that goes on with an upload sends the rest alone.
-func TestAPartIsNoValue(t *testing.T) {
+// A client that resumes an upload sends only the remainder.
+func TestAPartialUploadIsRefused(t *testing.T) {
 	h := open(t, Config{})
 	h.do("PUT", "/v1/kv/k", "the whole").want(t, http.StatusOK)
 	h.do("PUT", "/v1/kv/k", "whole", "Content-Range: bytes 4-8/9").want(t, http.StatusBadRequest)

@@ -33,7 +33,7 @@ func TestScan(t *testing.T) {
 	}
 }
 
-// The token that a page ends with begins the next one.
+// Each page's token starts the next page.
 func TestScanPages(t *testing.T) {
 	h := open(t, Config{})
 	h.do("PUT", "/v1/kv/k", "v")
@@ -62,9 +62,8 @@ func TestScanAsLines(t *testing.T) {
 	}
 }
 
-// A scan that fails before its first record has a status for it; one that fails
-// on its way says so behind the records.
-func TestScansThatFail(t *testing.T) {
+// An error before the first record sets the status. A later error follows the records.
+func TestScanErrors(t *testing.T) {
 	h := open(t, Config{})
 	h.do("PUT", "/v1/kv/k", "v")
 	h.failing = kvpb.Errorf(kvpb.Reason_REASON_NO_QUORUM, "as the test says")

@@ -188,8 +188,7 @@ func TestHarmlessSpellingsAreAccepted(t *testing.T) {
 	h.do("POST", "/v1/batch", `{"Operations":[{"Op":"get","Key":"k","if_absent":false,"keep_ttl":false}]}`).want(t, http.StatusOK)
 }
 
-// An empty value is a condition like any other.
-func TestAnEmptyConditionIsKept(t *testing.T) {
+func TestAConditionOnAnEmptyValueIsEnforced(t *testing.T) {
 	h := open(t, Config{})
 	for _, name := range []string{"if_value", "if_value_base64"} {
 		h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"k","value_base64":"","`+name+`":""}]}`).

@@ -21,7 +21,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Every reason has the status of the table, and the same words.
+// Every reason maps to its status in the table and keeps its message.
 func TestReasons(t *testing.T) {
 	h := open(t, Config{})
 	for _, row := range kvpb.Rows() {
@@ -39,7 +39,7 @@ func TestReasons(t *testing.T) {
 	h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusGatewayTimeout)
 }
 
-func TestWhatIsNotServedSaysSo(t *testing.T) {
+func TestUnknownRoutesAndMethodsReturnErrors(t *testing.T) {
 	h := open(t, Config{})
 	h.do("GET", "/v2/kv/k", "").want(t, http.StatusNotFound)
 	h.do("GET", "/v1/scan/", "").want(t, http.StatusNotFound)
@@ -50,8 +50,7 @@ func TestWhatIsNotServedSaysSo(t *testing.T) {
 	h.do("GET", "/v1/kv/", "").want(t, http.StatusBadRequest) // the empty key
 }
 
-// A page from elsewhere that somebody has open in a browser may not write.
-func TestOtherOriginsMayNotWrite(t *testing.T) {
+func TestCrossOriginWritesAreRefused(t *testing.T) {
 	h := open(t, Config{})
 	h.do("POST", "/write/k/v", "", "Sec-Fetch-Site: cross-site").want(t, http.StatusForbidden)
 	h.do("PUT", "/v1/kv/k", "v", "Origin: https://elsewhere.example").want(t, http.StatusForbidden)
@@ -80,8 +79,8 @@ func TestLargeBodies(t *testing.T) {
 	}
 }
 
-// Bodies for which there is no room are refused before they are read, and leave
-// their room to others afterwards.
+// Bodies that exceed the budget are refused before they are read, and release their
+// reservation.
 func TestBodiesAreBounded(t *testing.T) {
 	h := open(t, Config{MaxValueBytes: 100_000, MaxBatchBytes: 100_000, MaxBodyBytes: 120_000})
 	h.hold = make(chan struct{})
@@ -116,8 +115,7 @@ func raw(t *testing.T, h *fixture, request string) string {
 	return string(answer)
 }
 
-// Half a request is not waited for longer than it may take.
-func TestHalfARequest(t *testing.T) {
+func TestAPartialRequestTimesOut(t *testing.T) {
 	hurried := open(t, Config{HeaderTimeout: 50 * time.Millisecond})
 	raw(t, hurried, "GET /v1/kv/k HT")
 	raw(t, hurried, "GET /v1/kv/k HTTP/1.1\r\nHost: x\r\nX-Long: ")
@@ -151,8 +149,8 @@ func (e *endless) Records(_ context.Context, _ *kvpb.ScanRequest, send func(*kvp
 	}
 }
 
-// A client that never reads is cut off, and has made nothing grow meanwhile.
-func TestAClientThatNeverReads(t *testing.T) {
+// Memory stays bounded until then.
+func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	h := open(t, Config{WriteTimeout: 100 * time.Millisecond})
 	e := &endless{store: h.store, ended: make(chan error, 1)}
 	h.server.http.Handler.(*handler).config.KV = e
@@ -172,7 +170,7 @@ func TestAClientThatNeverReads(t *testing.T) {
 	}
 }
 
-// A drain lets what is in flight finish, and takes nothing new.
+// A drain completes requests in flight and accepts no new ones.
 func TestDrain(t *testing.T) {
 	h := open(t, Config{})
 	h.hold = make(chan struct{})
@@ -258,7 +256,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// However long a request may take, the time to take its answer begins with the answer.
+// The write timeout starts with the response, not with the request.
 func TestALongRequestOverHTTP2(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certified.Close()

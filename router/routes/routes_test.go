@@ -72,7 +72,7 @@ func held(c *routes.Cache) leaderView {
 	return leaderView{r.Epoch.Generation, r.Term, r.Leader}
 }
 
-func TestKeysFindTheirShards(t *testing.T) {
+func TestKeysMapToTheirShards(t *testing.T) {
 	c := learn(t, leaderView{1, 1, 2})
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.SliceOfN(rapid.Byte(), 1, 20).Draw(t, "key")
@@ -166,8 +166,7 @@ func less(a, b leaderView) bool {
 	return a.leader == 0 && b.leader != 0
 }
 
-// A store that answered as leader is remembered until there is news, and never
-// against news.
+// A store that answered as leader is cached, but never overrides a newer update.
 func TestConfirm(t *testing.T) {
 	c := learn(t, leaderView{1, 5, 1})
 	was := c.Table().Shard(1)
@@ -185,7 +184,7 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// After an attempt in vain, every replica is asked in turn.
+// After a failed attempt, each replica is tried in turn.
 func TestCandidates(t *testing.T) {
 	r := learn(t, leaderView{1, 5, 2}).Table().Shard(1)
 	var asked []ident.StoreID
@@ -200,8 +199,8 @@ func TestCandidates(t *testing.T) {
 	}
 }
 
-// A change leaves alone what it does not mention; one that would tear a hole is
-// not taken, and the cache asks for a full table.
+// A delta changes only the routes that it lists. If it would leave a gap, the cache rejects it
+// and requests a full table.
 func TestChanges(t *testing.T) {
 	c := learn(t, leaderView{1, 5, 1})
 	u := full(leaderView{1, 6, 3})
@@ -240,7 +239,7 @@ func (s *source) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 
 func (s *source) Trouble() error { return s.trouble }
 
-func TestWatchBeginsAgainWhenAChangeDoesNotFit(t *testing.T) {
+func TestWatchRestartsAfterAnInvalidDelta(t *testing.T) {
 	c := &routes.Cache{}
 	hole := &pdpb.RouteUpdate{Routes: []*pdpb.Route{{Shard: 1, Range: &metapb.HashRange{Last: 5}, Epoch: &metapb.Epoch{}}}}
 	s := &source{watch: func(n int32, apply func(*pdpb.RouteUpdate)) {
@@ -269,7 +268,7 @@ func TestWatchBeginsAgainWhenAChangeDoesNotFit(t *testing.T) {
 	<-ended
 }
 
-func TestReadySaysWhatIsMissing(t *testing.T) {
+func TestReadyReportsTheCause(t *testing.T) {
 	c, s := &routes.Cache{}, &source{}
 	if err := c.Ready(s); err == nil || !strings.Contains(err.Error(), "waiting") {
 		t.Error(err)

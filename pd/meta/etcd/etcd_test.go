@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 )
 
-// One of two members has no quorum, and never serves. It stops all the same.
+// One of two members has no quorum and never serves.
 func TestAMemberThatNeverServedStops(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 3)
 	s, err := etcd.Start(t.Context(), etcd.Config{
@@ -33,9 +33,8 @@ func TestAMemberThatNeverServedStops(t *testing.T) {
 	}
 }
 
-// Members that listen on all addresses of their machines, as in containers, tell
-// the others where they are reached.
-func TestMembersThatListenEverywhereTellWhere(t *testing.T) {
+// Members listen on all interfaces, as in containers, and advertise reachable addresses.
+func TestMembersOnWildcardAddressesFindEachOther(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	var first *etcd.Server
 	for i, name := range []string{"a", "b"} {
@@ -73,8 +72,8 @@ func TestMembersThatListenEverywhereTellWhere(t *testing.T) {
 // wildcardAddr is an address of this machine, listened on at all of them.
 func wildcardAddr(addr string) string { return strings.Replace(addr, "127.0.0.1", "0.0.0.0", 1) }
 
-// The others can remove a member that lives; it must not stay as if it served.
-func TestARemovedMemberSaysSo(t *testing.T) {
+// A running member can be removed. It must not appear healthy afterwards.
+func TestARemovedMemberReportsItsRemoval(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	initial := "a=" + addrs[1] + ",b=" + addrs[3]
 	var members []*etcd.Server
@@ -127,8 +126,7 @@ func remove(ctx context.Context, t *testing.T, c *clientv3.Client, name string) 
 	}
 }
 
-// Of two members both are needed. One that cannot start must not be counted on by
-// the one that runs.
+// A quorum of two needs both, so a failed join would stop the running member.
 func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -157,9 +155,8 @@ func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
 	}
 }
 
-// A member that listens on every address of its machine tells others one at which
-// they reach it, also if it once told them to call themselves.
-func TestOthersAreToldWhereTheMemberIs(t *testing.T) {
+// The member first advertises a wildcard address, and a reachable one after a restart.
+func TestAMemberUpdatesItsAdvertisedAddress(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	c := etcd.Config{Name: "a", Dir: t.TempDir(), ClientAddr: wildcardAddr(addrs[0]), PeerAddr: wildcardAddr(addrs[1])}
 	for _, host := range []string{"", "127.0.0.1"} {
@@ -197,9 +194,9 @@ func TestOthersAreToldWhereTheMemberIs(t *testing.T) {
 	}
 }
 
-// A member that was told to go on alone is started by the same command again, when
-// another has joined. It keeps that one.
-func TestAMemberGoesOnAloneOnce(t *testing.T) {
+// A member that was forced to continue alone restarts with the same flags. It must not remove
+// a member that joined since.
+func TestANewClusterIsForcedOnlyOnce(t *testing.T) {
 	addrs := etcdtest.FreeAddrs(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -9,7 +9,7 @@ import (
 )
 
 // The checker must reject histories that are not linearizable.
-func TestTheJudgeOfHistoriesFindsPlantedBugs(t *testing.T) {
+func TestTheCheckerFindsPlantedBugs(t *testing.T) {
 	op := func(begin, end int64, in Input, out Output) porcupine.Operation {
 		return porcupine.Operation{Call: begin, Return: end, Input: in, Output: out}
 	}

@@ -39,7 +39,7 @@ func daemon() {
 	<-term
 }
 
-func TestAChildEndsWhenAsked(t *testing.T) {
+func TestAChildStopsGracefully(t *testing.T) {
 	c := start(t, "polite", `trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.01; done`)
 	waitForLog(t, c, "up")
 
@@ -52,7 +52,7 @@ func TestAChildEndsWhenAsked(t *testing.T) {
 	waitForLog(t, c, "bye")
 }
 
-func TestAStubbornChildIsKilledAndNamed(t *testing.T) {
+func TestAChildThatIgnoresStopIsKilledAndReported(t *testing.T) {
 	c := start(t, "stubborn", `trap '' TERM; echo up; while :; do sleep 0.01; done`)
 	waitForLog(t, c, "up")
 
@@ -131,7 +131,7 @@ func TestOutputIsAppendedToTheLog(t *testing.T) {
 	}
 }
 
-func TestRotationKeepsTheChildWritingAndTheFilesFew(t *testing.T) {
+func TestLogRotationBoundsFilesWhileTheChildWrites(t *testing.T) {
 	c := start(t, "chatty", `while :; do echo 0123456789012345678901234567890123456789; done`)
 	ctx, cancel := context.WithCancel(context.Background())
 	rotated := make(chan error, 1)
@@ -152,7 +152,7 @@ func TestRotationKeepsTheChildWritingAndTheFilesFew(t *testing.T) {
 	}
 }
 
-func TestTailIsTheEnd(t *testing.T) {
+func TestTailReturnsTheLastLines(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	if err := os.WriteFile(log, []byte(strings.Repeat("early\n", 10_000)+"a\nb\nc\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -165,7 +165,7 @@ func TestTailIsTheEnd(t *testing.T) {
 	}
 }
 
-func TestACommandMeansTheSameToAShell(t *testing.T) {
+func TestACommandIsQuotedForTheShell(t *testing.T) {
 	words := []string{"plain", "", "two words", "it's", `$HOME "x" \n`, "a;b|c", "--flag=/a/b-c_d.e:1,2"}
 	s := proc.Spec{Path: "printf", Args: append([]string{`%s\n`}, words...)}
 	out, err := exec.Command("/bin/sh", "-c", s.Command()).Output()

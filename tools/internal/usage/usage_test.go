@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestOwnWorkIsSeen(t *testing.T) {
+func TestOwnCPUTimeIsMeasured(t *testing.T) {
 	before := sample(t, Self())
 	began := rusage(t)
 	for n := 0; rusage(t)-began < 300*time.Millisecond; n++ {
@@ -69,7 +69,7 @@ func TestAReusedPidIsAnError(t *testing.T) {
 	}
 }
 
-func TestNamesMayHoldAnything(t *testing.T) {
+func TestProcessNamesMayContainAnyCharacter(t *testing.T) {
 	line := "7 (a ) Z (b) S 1 7 7 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 8 0 4242 1000 3 18446744073709551615"
 	s, err := parse(line)
 	if err != nil {
@@ -85,7 +85,7 @@ func TestNamesMayHoldAnything(t *testing.T) {
 	}
 }
 
-func TestTheMachineIsAsBusyAsItsProcesses(t *testing.T) {
+func TestMachineCPUTimeIncludesItsProcesses(t *testing.T) {
 	before, err := Busy()
 	if err != nil {
 		t.Fatal(err)

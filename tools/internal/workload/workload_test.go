@@ -147,7 +147,7 @@ func TestEveryDistributionStaysBelowAGrowingCount(t *testing.T) {
 	})
 }
 
-func TestAMixComesInItsShares(t *testing.T) {
+func TestAMixFollowsItsProportions(t *testing.T) {
 	m, err := workload.ParseMix("read=6,update=3,scan=1")
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestASeedDeterminesTheOperations(t *testing.T) {
 	}
 }
 
-func TestThePopulationGrowsOnlyOverKeysThatAreThere(t *testing.T) {
+func TestThePopulationCountsOnlyInsertedKeys(t *testing.T) {
 	p := workload.NewPopulation(10)
 	first, second := p.New(), p.New()
 	p.Inserted(second)

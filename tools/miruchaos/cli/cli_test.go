@@ -38,14 +38,13 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 	}
 }
 
-func TestWithoutBinariesItSaysWhatIsMissing(t *testing.T) {
+func TestMissingBinariesAreReported(t *testing.T) {
 	code, _, said := miruchaos(t.Context(), "--bin", t.TempDir())
 	if code != 1 || !strings.Contains(said, "miruvor-pd") {
 		t.Errorf("exit code %d and %q", code, said)
 	}
 }
 
-// A cluster of the built binaries keeps its promises.
 func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {

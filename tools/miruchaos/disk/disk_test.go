@@ -106,7 +106,7 @@ func TestDurableNamesSurvive(t *testing.T) {
 	s.expect(map[string]string{"a/b/c/file": "text"})
 }
 
-func TestARandomLossLeavesHolesButKeepsWhatWasSynced(t *testing.T) {
+func TestARandomLossLeavesHolesButKeepsSyncedData(t *testing.T) {
 	s := mount(t)
 	const files = 20
 	for i := range files {

@@ -15,8 +15,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Who cannot be reached has done nothing; who took a call and was lost may have
-// done it; and what is said in a failure counts.
+// A failure to connect is a refusal, a connection lost during a call is an unknown outcome,
+// and an error reply states its own kind.
 func TestFailuresAreClassified(t *testing.T) {
 	silent := listen(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }) // takes a byte and hangs up
 	closedPort := listen(t, nil)

@@ -56,9 +56,9 @@ func thousand() []client.Record {
 
 var lost = &client.Error{Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_CONNECTION_LOST, Message: "gone"}
 
-// Scans break every 300 records, and small parts are closed: all comes back
-// once, as it was.
-func TestWhatWasWrittenIsReadBackThoughScansBreak(t *testing.T) {
+// Scans break every 300 records and parts are small. Each record must be read back once,
+// unchanged.
+func TestABackupRoundTripsDespiteBrokenScans(t *testing.T) {
 	from := &source{records: thousand(), breaks: 300, failure: lost}
 	dir := filepath.Join(t.TempDir(), "b")
 	var p bulk.Progress
@@ -90,7 +90,7 @@ func TestWhatWasWrittenIsReadBackThoughScansBreak(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedByteAndEveryCutOfAPartIsNoticed(t *testing.T) {
+func TestAnyCorruptionOrTruncationOfAPartIsDetected(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "b")
 	m, err := Create(t.Context(), &source{records: thousand()[:20]}, dir, Options{}, new(bulk.Progress))
 	if err != nil {
@@ -119,7 +119,7 @@ func TestEveryFlippedByteAndEveryCutOfAPartIsNoticed(t *testing.T) {
 	refused("a byte too many", append(bytes.Clone(whole), 0))
 }
 
-func TestWhatFailsOrIsInterruptedLeavesNothing(t *testing.T) {
+func TestAFailedOrInterruptedBackupLeavesNoFiles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	refusal := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}

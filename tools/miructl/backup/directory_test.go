@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-func TestOnlyFilesOfABackupMakeADirectoryUnfit(t *testing.T) {
+func TestADirectoryIsRefusedOnlyIfItHasBackupFiles(t *testing.T) {
 	for name, refusal := range map[string]string{
 		"lost+found": "", ".snapshot": "", "System Volume Information": "", "part-list": "",
 		manifestName: "holds a backup already", manifestName + ".tmp": "cut off", partName(6): "cut off",

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-func TestAManifestThatDoesNotAddUpIsDamaged(t *testing.T) {
+func TestAnInconsistentManifestIsDamaged(t *testing.T) {
 	_, m := kept(t, thousand()[:200])
 	for name, spoil := range map[string]func(*Manifest){
 		"a key more":           func(m *Manifest) { m.Keys++ },
@@ -36,8 +36,8 @@ func TestAManifestThatDoesNotAddUpIsDamaged(t *testing.T) {
 	}
 }
 
-// A clock that was set back while the backup was made took nothing from it.
-func TestABackupIsReadWhateverTheClockDidMeanwhile(t *testing.T) {
+// The clock is set back during the backup.
+func TestABackupSurvivesAClockStep(t *testing.T) {
 	_, m := kept(t, thousand()[:2])
 	m.Ended = m.Started.Add(-time.Hour)
 	text, err := json.Marshal(m)
@@ -49,7 +49,7 @@ func TestABackupIsReadWhateverTheClockDidMeanwhile(t *testing.T) {
 	}
 }
 
-func TestANewerFormatIsRefusedByName(t *testing.T) {
+func TestANewerFormatIsRefused(t *testing.T) {
 	_, err := parseManifest([]byte(`{"format": 2, "novelty": true}`))
 	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 2") {
 		t.Error(err)
@@ -62,7 +62,7 @@ func TestADirectoryWithoutAManifestIsNoBackup(t *testing.T) {
 	}
 }
 
-func TestNothingIsWrittenOverWhatIsThere(t *testing.T) {
+func TestExistingFilesAreNotOverwritten(t *testing.T) {
 	dir, _ := kept(t, thousand()[:1])
 	other := t.TempDir()
 	if err := os.WriteFile(filepath.Join(other, partName(0)), nil, 0o600); err != nil {
@@ -78,8 +78,8 @@ func TestNothingIsWrittenOverWhatIsThere(t *testing.T) {
 	}
 }
 
-// 192 KiB at 256 KiB per second, of which 64 KiB go at once: half a second.
-func TestARateHoldsFromTheFirstSecondOn(t *testing.T) {
+// 192 KiB at 256 KiB per second, with a burst of 64 KiB, take half a second.
+func TestTheRateLimitAppliesFromTheStart(t *testing.T) {
 	p, begin := newRateLimiter(256<<10), time.Now()
 	for range 3 {
 		if err := p.wait(t.Context(), 64<<10); err != nil {

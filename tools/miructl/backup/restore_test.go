@@ -118,7 +118,7 @@ func (s *sink) holds(t *testing.T, want []client.Record) {
 	}
 }
 
-func TestAnEmptyClusterGetsAllButWhatExpired(t *testing.T) {
+func TestRestoreWritesAllUnexpiredRecords(t *testing.T) {
 	all := thousand()
 	gone := client.Record{Key: []byte("zzz"), Value: []byte("v"), Expiry: time.UnixMilli(1)}
 	dir, m := kept(t, append(all, gone))
@@ -167,8 +167,8 @@ func TestExistingKeysFollowThePolicy(t *testing.T) {
 	}
 }
 
-// An answer is lost, and the batch is sent again: what it meets is its own.
-func TestABatchThatMeetsItsOwnWritesHasWrittenThem(t *testing.T) {
+// The response to the first attempt is lost.
+func TestARetriedBatchRecognizesItsOwnWrites(t *testing.T) {
 	few := thousand()[:20]
 	dir, m := kept(t, few)
 	unknown := fate{done: true, says: lost}
@@ -185,8 +185,8 @@ func TestABatchThatMeetsItsOwnWritesHasWrittenThem(t *testing.T) {
 	}
 }
 
-// Between the attempts somebody else writes a key: that is not ours.
-func TestABatchThatMeetsTheWriteOfAnotherDoesNotClaimIt(t *testing.T) {
+// Another client writes a key between the attempts.
+func TestARetriedBatchDoesNotCountOtherClientsWrites(t *testing.T) {
 	few := thousand()[:20]
 	dir, m := kept(t, few)
 	for _, c := range []struct {

@@ -89,7 +89,7 @@ func TestABrokenLineEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestVerifyNamesWhatDiffersInTheOrderOfTheFile(t *testing.T) {
+func TestVerifyListsDifferencesInFileOrder(t *testing.T) {
 	c := &cluster{}
 	file := records(1_000, 1_000)
 	c.load(t, file)
@@ -108,7 +108,7 @@ func TestVerifyNamesWhatDiffersInTheOrderOfTheFile(t *testing.T) {
 	}
 }
 
-func TestOfSeveralLinesOfAKeyTheLastCounts(t *testing.T) {
+func TestVerifyUsesTheLastLineOfAKey(t *testing.T) {
 	c := &cluster{data: map[string][]byte{"a": []byte("new"), "b": []byte("old")}}
 	found, err := c.verify("a\told\nb\told\na\tnew\nb\tnew\n")
 	if err != nil || len(found) != 1 || found[0].Line != 4 || string(found[0].Key) != "b" {

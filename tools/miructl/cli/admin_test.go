@@ -207,7 +207,7 @@ func TestNoSchedulerPlansDuringAHalt(t *testing.T) {
 
 func stringOf(m any) string { return m.(interface{ String() string }).String() }
 
-func TestVerbsOfPlacementFailWithTheRightCode(t *testing.T) {
+func TestPlacementCommandExitCodes(t *testing.T) {
 	pd := twoShards().start(t)
 	for args, code := range map[string]int{
 		"store drain":                        2,

@@ -31,7 +31,7 @@ func backUp(t *testing.T) (dir string) {
 	return dir
 }
 
-func TestBackupsAreListedWithWhatIsWrongWithThem(t *testing.T) {
+func TestBackupsAreListedWithTheirErrors(t *testing.T) {
 	dir := backUp(t)
 	got := run("backup", "ls", dir, "--verify")
 	if got.code != 0 || !strings.Contains(got.out, "verified") || !strings.Contains(got.out, "abc") {

@@ -36,7 +36,7 @@ reads               reads.lease=off
 	expect(t, got, said{code: 0, out: want})
 }
 
-func TestAHealthyClusterSaysSo(t *testing.T) {
+func TestStatusOfAHealthyCluster(t *testing.T) {
 	f := twoShards()
 	f.status.Findings = nil
 	got := f.start(t).run("cluster", "status")
@@ -45,7 +45,7 @@ func TestAHealthyClusterSaysSo(t *testing.T) {
 	}
 }
 
-func TestADriverThatTookOverSaysWhatItWaitsFor(t *testing.T) {
+func TestStatusDuringADriverTakeover(t *testing.T) {
 	f := twoShards()
 	f.status.Phase, f.status.StoresUp, f.status.StoresReported = "taking over", 1, 1
 	got := f.start(t).run("cluster", "status")
@@ -54,7 +54,7 @@ func TestADriverThatTookOverSaysWhatItWaitsFor(t *testing.T) {
 	}
 }
 
-func TestClusterStatusSaysWhatWasSettled(t *testing.T) {
+func TestClusterStatusShowsDurabilityAndReadSettings(t *testing.T) {
 	f := twoShards()
 	f.status.Settings.Durability = &metapb.Durability{
 		RaftLog: metapb.RaftLog_RAFT_LOG_DISK, WalSync: metapb.WalSync_WAL_SYNC_ALWAYS, WalSyncIntervalMs: 200,
@@ -138,7 +138,7 @@ STORE   PEER      ROLE     STATE                        TERM   APPLIED   COMMIT 
 	expect(t, f.run("shard", "get", "--key", "{hello}:x"), said{code: 0, out: want})
 }
 
-func TestScriptsGetTheSameInJSONAndYAML(t *testing.T) {
+func TestJSONAndYAMLHaveTheSameContent(t *testing.T) {
 	f := twoShards().start(t)
 	for _, command := range [][]string{{"cluster", "status"}, {"store", "ls"}, {"shard", "ls"}, {"shard", "get", "2"}} {
 		fromJSON, fromYAML := f.run(append(command, "-o", "json")...), f.run(append(command, "-o", "yaml")...)
@@ -166,7 +166,7 @@ func TestScriptsGetTheSameInJSONAndYAML(t *testing.T) {
 	}
 }
 
-func TestEmptyListsAreListsToScripts(t *testing.T) {
+func TestEmptyListsAreNotNull(t *testing.T) {
 	f := (&fakePD{status: &pdpb.ClusterStatusResponse{}}).start(t)
 	for command, want := range map[string]string{"store ls": `"stores": []`, "shard ls": `"shards": []`, "cluster status": `"findings": []`} {
 		if got := f.run(append(strings.Fields(command), "-o", "json")...); !strings.Contains(got.out, want) {
@@ -175,8 +175,8 @@ func TestEmptyListsAreListsToScripts(t *testing.T) {
 	}
 }
 
-// A router answers, and the placement drivers that it names do not.
-func TestWithoutAPlacementDriverTheClusterIsNotSaidToBeGone(t *testing.T) {
+// A router responds, but its placement drivers do not.
+func TestADriverOutageIsNotReportedAsAClusterOutage(t *testing.T) {
 	f := twoShards().start(t)
 	router := f.addr
 	f.addr = "127.0.0.1:1"
@@ -221,9 +221,8 @@ func TestExitCodesAndRemedies(t *testing.T) {
 	}
 }
 
-// A placement driver that has just taken over hears of the routers a moment
-// later.
-func TestARouterIsWaitedFor(t *testing.T) {
+// Routers attach to a new leader shortly after its takeover.
+func TestCommandsWaitForARouterToAttach(t *testing.T) {
 	f := twoShards()
 	f.router = "127.0.0.1:1"
 	f.start(t)

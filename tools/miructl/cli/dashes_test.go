@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAnArgumentTakenForAFlagFailsAndShowsTheWorkingForm(t *testing.T) {
+func TestAnArgumentParsedAsAFlagFailsWithAHint(t *testing.T) {
 	f := twoShards().start(t)
 	for _, command := range [][2]string{
 		{"kv put", "k @"},
@@ -35,7 +35,7 @@ func TestAnArgumentTakenForAFlagFailsAndShowsTheWorkingForm(t *testing.T) {
 	}
 }
 
-func TestHelpAndWrongFlagsAreNotTakenForData(t *testing.T) {
+func TestHelpAndUnknownFlagsAreNotParsedAsData(t *testing.T) {
 	f := twoShards().start(t)
 	for line, code := range map[string]int{
 		"kv put -h": 0, "kv put k v --help": 0, "help kv put": 0, "scheduler why shard -h": 0,

@@ -33,7 +33,7 @@ func TestUnknownWritesDecideTheExitCodeOfALoad(t *testing.T) {
 	}
 }
 
-func TestAProfileSavedOnWindowsMeansTheSame(t *testing.T) {
+func TestAProfileSavedOnWindowsIsAccepted(t *testing.T) {
 	const crlf = "endpoints:\r\n  - localhost:1\r\ntls_ca: ca.pem\r\n"
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00"
 	for _, text := range []string{crlf, "\ufeff" + crlf, "\ufeff# comment\r\n" + crlf, utf16} {

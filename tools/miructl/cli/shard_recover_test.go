@@ -21,7 +21,7 @@ func lostShard() *fakePD {
 	return f
 }
 
-func TestRecoveringAShardBeginsWithWhatMayBeLost(t *testing.T) {
+func TestShardRecoverShowsThePossibleLossFirst(t *testing.T) {
 	f := lostShard().start(t)
 	got := f.run("shard", "recover", "2")
 	for _, want := range []string{"store 1: has applied", "every acknowledged write that only store 3", "Nothing has been changed", "miructl shard recover 2 --commit"} {
@@ -38,7 +38,7 @@ func TestRecoveringAShardBeginsWithWhatMayBeLost(t *testing.T) {
 	}
 }
 
-func TestRecoveringAShardNeedsTheSentence(t *testing.T) {
+func TestShardRecoverNeedsATypedConfirmation(t *testing.T) {
 	f := lostShard().start(t)
 	args := []string{"shard", "recover", "2", "--dead", "3", "--commit", "--endpoints", f.addr}
 	typed := func(text string) int {

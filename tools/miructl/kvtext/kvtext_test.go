@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 
-func TestPlainTextStaysAsItIs(t *testing.T) {
+func TestPlainTextIsNotEscaped(t *testing.T) {
 	for _, s := range []string{"", "hello", "grüße, 世界", `quo"te`, "user{42}:name", "a b"} {
 		if got := kvtext.Escape([]byte(s)); got != s {
 			t.Errorf("%q became %q", s, got)
@@ -20,7 +20,7 @@ func TestPlainTextStaysAsItIs(t *testing.T) {
 	}
 }
 
-func TestWhatATerminalCannotShowIsEscaped(t *testing.T) {
+func TestUnprintableBytesAreEscaped(t *testing.T) {
 	for raw, want := range map[string]string{
 		"a\tb":        `a\tb`,
 		"a\nb\r":      `a\nb\x0d`,
@@ -38,7 +38,7 @@ func TestWhatATerminalCannotShowIsEscaped(t *testing.T) {
 	}
 }
 
-func TestAnyRecordSurvivesTheFile(t *testing.T) {
+func TestAnyRecordRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var file []byte
 		var want []kvtext.Record

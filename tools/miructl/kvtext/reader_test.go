@@ -36,7 +36,7 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 	return string(file)
 }
 
-func TestEveryFormatMeansTheSameHoweverItWasSaved(t *testing.T) {
+func TestEveryFormatAcceptsCommonEncodings(t *testing.T) {
 	for format, c := range map[kvtext.Format]struct {
 		text string
 		want []string
@@ -69,7 +69,7 @@ func TestEveryFormatMeansTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestDoubtfulFilesAreRefusedWithLineAndCause(t *testing.T) {
+func TestAmbiguousFilesAreRefusedWithLineAndCause(t *testing.T) {
 	emoji := inUTF16(binary.LittleEndian, "\ufeffa\t😀")
 	for format, files := range map[kvtext.Format]map[string]string{
 		kvtext.Auto: {
@@ -104,7 +104,7 @@ func TestDoubtfulFilesAreRefusedWithLineAndCause(t *testing.T) {
 	}
 }
 
-func TestTheOutputOfScanLoadsUnchangedThoughItLooksLikeASpreadsheet(t *testing.T) {
+func TestScanOutputThatResemblesASpreadsheetRoundTrips(t *testing.T) {
 	want := []string{"sep=", "", `"a"`, `"say ""hi"""`, "b", `"open`, " ", " ", "\ufeffc", "\x1a\r"}
 	var file []byte
 	for pair := range slices.Chunk(want, 2) {
@@ -138,7 +138,7 @@ func TestFormatBytesRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestLinesBeforeTheFirstAreNotParsed(t *testing.T) {
+func TestSkippedLinesAreNotParsed(t *testing.T) {
 	got, err := readAll("A title\nkey\tvalue\na\t1\n", kvtext.Options{FromLine: 3})
 	if err != nil || !slices.Equal(got, []string{"a", "1"}) {
 		t.Errorf("%q, %v", got, err)

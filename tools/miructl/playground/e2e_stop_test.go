@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// A process that does not react holds Ctrl-C up, but not beyond 5 s: it is
-// killed and named.
-func TestEndToEndCtrlCKillsWhatDoesNotReact(t *testing.T) {
+// An unresponsive process is killed and reported within 5 s.
+func TestEndToEndCtrlCKillsUnresponsiveProcesses(t *testing.T) {
 	p := startPlayground(t, "--ephemeral", "--stores", "1", "--shards", "2")
 	freeze(t, p.ready.Stores[0].PID)
 	p.interrupt(t)

@@ -21,10 +21,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/playground"
 )
 
-// One store of three dies with SIGKILL while records are loaded, and is
-// started again by the command that the playground names. Nothing that was
-// acknowledged is missing, and Ctrl-C stops that store as well.
-func TestEndToEndALoadOutlivesAStore(t *testing.T) {
+// One of three stores is killed during a load and restarted with the printed command. No
+// acknowledged write is lost, and Ctrl-C stops that store too.
+func TestEndToEndALoadSurvivesAStoreCrash(t *testing.T) {
 	p := startPlayground(t, "--ephemeral")
 	file := filepath.Join(t.TempDir(), "records")
 	writeRecords(t, file, 50_000)
@@ -67,9 +66,8 @@ func TestEndToEndALoadOutlivesAStore(t *testing.T) {
 	}
 }
 
-// The placement driver is not on the way of reads and writes: they go on
-// without it, and so does the election of a new leader.
-func TestEndToEndReadsAndWritesGoOnWithoutThePlacementDriver(t *testing.T) {
+// Shards also elect leaders without it.
+func TestEndToEndReadsAndWritesContinueWithoutThePlacementDriver(t *testing.T) {
 	p := startPlayground(t, "--ephemeral")
 	file := filepath.Join(t.TempDir(), "records")
 	writeRecords(t, file, 10_000)
@@ -83,8 +81,7 @@ func TestEndToEndReadsAndWritesGoOnWithoutThePlacementDriver(t *testing.T) {
 	p.interrupt(t)
 }
 
-// Every process dies at once, in the middle of a load. All of them are started
-// again by their commands, and everything that the load had written is there.
+// All processes are killed during a load and restarted. No acknowledged write is lost.
 func TestEndToEndEveryProcessDiesAtOnce(t *testing.T) {
 	p := startPlayground(t, "--ephemeral")
 	file := filepath.Join(t.TempDir(), "records")
@@ -136,9 +133,9 @@ func TestEndToEndDataOutlivesThePlayground(t *testing.T) {
 	second.interrupt(t)
 }
 
-// A parent that was killed leaves its children running. The next start names
-// them, touches nothing, and gives the command that stops them.
-func TestEndToEndOrphansAreNamed(t *testing.T) {
+// A killed parent leaves its children running. The next start lists them, changes nothing, and
+// prints the command that stops them.
+func TestEndToEndOrphansAreReported(t *testing.T) {
 	dir := t.TempDir()
 	args := []string{"--data-dir", dir, "--port-base", freeBase(t), "--stores", "1", "--shards", "2"}
 	t.Cleanup(func() { removeRaftLogs(dir) })
@@ -168,7 +165,7 @@ func TestEndToEndOrphansAreNamed(t *testing.T) {
 	second.interrupt(t)
 }
 
-func TestEndToEndATakenPortIsNamedBeforeAnythingStarts(t *testing.T) {
+func TestEndToEndAPortInUseIsReportedBeforeStarting(t *testing.T) {
 	base := freeBase(t)
 	n, _ := strconv.Atoi(base)
 	taken := fmt.Sprintf("127.0.0.1:%d", n+210)

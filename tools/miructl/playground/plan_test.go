@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestPortsAreThoseOfTheConventions(t *testing.T) {
+func TestPortsFollowThePortBase(t *testing.T) {
 	for base, want := range map[int]string{
 		7400: "7510 7511 7512 7513 | 7610 7611 | 7620 7621 | 7630 7631 | 7400 7401 7402 7403",
 		9000: "9110 9111 9112 9113 | 9210 9211 | 9220 9221 | 9230 9231 | 9000 9001 9002 9003",
@@ -43,7 +43,7 @@ func TestEphemeralPortsAreDistinct(t *testing.T) {
 	}
 }
 
-func TestEveryProcessHasAMarkOfItsOwn(t *testing.T) {
+func TestEveryProcessHasAUniqueMark(t *testing.T) {
 	marks := make(map[string]string)
 	for _, n := range planOf(t, Config{Stores: 12}).nodes() {
 		if other, taken := marks[n.spec.Mark]; taken {
@@ -85,7 +85,7 @@ func TestConfigIsBounded(t *testing.T) {
 	}
 }
 
-func TestPreflightNamesWhatIsMissing(t *testing.T) {
+func TestPreflightReportsMissingPrerequisites(t *testing.T) {
 	p := planOf(t, Config{})
 	if err := p.preflight(); err == nil || !strings.Contains(err.Error(), "make build") {
 		t.Errorf("without binaries: %v", err)
@@ -103,7 +103,7 @@ func TestPreflightNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestEveryTakenPortIsNamed(t *testing.T) {
+func TestEveryPortInUseIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -139,8 +139,8 @@ func TestADirectoryHasOnePlayground(t *testing.T) {
 	second.Close()
 }
 
-// The form is a contract with programs that start a playground.
-func TestTheReadyFileHasTheAgreedForm(t *testing.T) {
+// Programs that start a playground depend on the format.
+func TestTheReadyFileFormatIsStable(t *testing.T) {
 	r := Ready{
 		PD:      []ReadyPD{{"127.0.0.1:7510", 1, "run pd"}},
 		Stores:  []ReadyStore{{1, "127.0.0.1:7610", 2, "/d", "/l", "run it"}},

@@ -57,7 +57,7 @@ func TestTheStartRetriesRefusalsButNotWrongAnswers(t *testing.T) {
 	}
 }
 
-func TestMiructlAloneSaysHowToInstallEachDaemon(t *testing.T) {
+func TestMissingDaemonsComeWithInstallInstructions(t *testing.T) {
 	p, err := newPlan(Config{BinDir: t.TempDir()}.withDefaults(), t.TempDir(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

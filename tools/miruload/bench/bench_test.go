@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-func TestTheBudgetIsKept(t *testing.T) {
+func TestABenchStaysWithinItsTimeBudget(t *testing.T) {
 	all := contenders(Config{})
 	for _, budget := range []time.Duration{3 * time.Minute, 15 * time.Minute, time.Hour} {
 		now := time.Unix(0, 0)
@@ -37,8 +37,7 @@ func TestTheBudgetIsKept(t *testing.T) {
 	}
 }
 
-// A contender that is slow to start takes from the windows, not from the
-// deadline.
+// A slow start shortens the measurements and does not move the deadline.
 func TestALateStartShortensTheWindows(t *testing.T) {
 	now := time.Unix(0, 0)
 	c := newClock(now, 5*time.Minute, 1, contenders(Config{}))
@@ -47,14 +46,14 @@ func TestALateStartShortensTheWindows(t *testing.T) {
 	}
 }
 
-func TestABudgetThatCannotBeKeptIsRefused(t *testing.T) {
+func TestAnInsufficientTimeBudgetIsRefused(t *testing.T) {
 	_, err := Run(t.Context(), Config{BinDir: "/nowhere", Etcd: "true", Redis: "true", Budget: 10 * time.Second, Out: io.Discard})
 	if err == nil || !strings.Contains(err.Error(), "too short") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestAMissingPeerIsLeftOutAndNamed(t *testing.T) {
+func TestAMissingPeerIsSkippedAndReported(t *testing.T) {
 	c := Config{BinDir: "/nowhere", Etcd: "true", Redis: "/nowhere/redis-server"}
 	all, missing := c.chosen()
 	if len(all) != 1 || all[0].name != "etcd" {
@@ -65,7 +64,7 @@ func TestAMissingPeerIsLeftOutAndNamed(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatWasAskedForIsMeasured(t *testing.T) {
+func TestOnlyTheSelectionIsMeasured(t *testing.T) {
 	c := Config{BinDir: "/nowhere", Etcd: "true", Redis: "true", Only: []string{"redis-always"}}
 	all, missing := c.chosen()
 	if len(all) != 1 || all[0].name != "redis-always" || len(missing) != 0 {
@@ -91,7 +90,7 @@ func TestEveryLoadHasItsCell(t *testing.T) {
 	}
 }
 
-func TestTargetsAreJudged(t *testing.T) {
+func TestTargetsAreEvaluated(t *testing.T) {
 	run := func(ops, cpu float64, p50, p99 int64) *result.Run {
 		return &result.Run{
 			OpsPerSecond: ops, CPUPerOp: map[string]float64{result.Total: cpu},
@@ -124,8 +123,7 @@ func TestTargetsAreJudged(t *testing.T) {
 	}
 }
 
-// A Miruvor that answers nothing costs nothing, and its slowest answer took no
-// time: it has met no target for that.
+// Without responses, cost and latency are zero. That must not count as success.
 func TestARunWithoutResponsesMeetsNoTarget(t *testing.T) {
 	none := func(system string) *result.Cell {
 		return &result.Cell{System: system, Work: Put, Callers: Many, Rounds: []*result.Run{{Latency: map[string]result.Latency{result.All: {}}}}}

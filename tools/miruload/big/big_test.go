@@ -29,7 +29,7 @@ func TestTheRateOfTheLoadOverTime(t *testing.T) {
 	}
 }
 
-func TestFilesAreSummedAndForgotten(t *testing.T) {
+func TestDirectorySizeAndPageCacheEviction(t *testing.T) {
 	dir := t.TempDir()
 	for name, size := range map[string]int{"a": 1000, "below/b": 500} {
 		path := filepath.Join(dir, name)

@@ -33,7 +33,7 @@ func short(r *targettest.Router, more ...string) []string {
 	}, more...)
 }
 
-func TestALoadFromTheCommandLineToItsFiles(t *testing.T) {
+func TestALoadWritesItsResultFiles(t *testing.T) {
 	for _, name := range []string{"miruvor", "miruvor-unary"} {
 		t.Run(name, func(t *testing.T) {
 			r := targettest.NewRouter(t)
@@ -89,7 +89,7 @@ func TestAStoreThatRefusesEverythingIsReported(t *testing.T) {
 	}
 }
 
-func TestMistakesAreNamed(t *testing.T) {
+func TestUsageErrorsAreExplained(t *testing.T) {
 	r := targettest.NewRouter(t)
 	for _, c := range []struct {
 		args []string

@@ -11,9 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// A whole cluster of the built binaries reads what was written to it, all its
-// processes are charged, and nothing of it is left.
-func TestEndToEndALoadOnARealClusterIsRight(t *testing.T) {
+// Reads match the writes, every process is measured, and the cluster is cleaned up.
+func TestEndToEndALoadOnARealClusterVerifies(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
 		t.Skip("runs with make e2e")

@@ -18,8 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A peer that is installed here is started, written to and stopped. Elsewhere
-// there is nothing to test.
+// Each installed peer is started, written to and stopped. The others are skipped.
 func TestThePeersReplicateAndStop(t *testing.T) {
 	etcd := binary("etcd", "../../../.cache/bin/etcd")
 	redis := binary("redis-server", "/usr/bin/redis-server")
@@ -92,7 +91,7 @@ func binary(name, elsewhere string) string {
 	return ""
 }
 
-func TestAServerThatDoesNotStartIsNamedWithItsLastWords(t *testing.T) {
+func TestAFailedStartShowsTheServersLogTail(t *testing.T) {
 	broken := filepath.Join(t.TempDir(), "server")
 	if err := os.WriteFile(broken, []byte("#!/bin/sh\necho no such flag; exit 3\n"), 0o755); err != nil {
 		t.Fatal(err)

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Miruvor is measured against the etcd that it embeds.
-func TestThePeerIsTheEtcdOfTheModule(t *testing.T) {
+func TestTheEtcdPeerMatchesTheEmbeddedVersion(t *testing.T) {
 	own, peer := etcdVersion(t, "../../../go.mod"), etcdVersion(t, "../../peers/go.mod")
 	if own != peer {
 		t.Errorf("go.mod has etcd %s, tools/peers/go.mod has %s: cd tools/peers && go get go.etcd.io/etcd/server/v3@%s && go mod tidy", own, peer, own)

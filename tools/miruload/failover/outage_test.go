@@ -9,9 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// What was acknowledged of a write that began before the store was gone says
-// nothing: the store itself may have done it.
-func TestOnlyWritesThatBeginAfterTheDeathCount(t *testing.T) {
+// The killed store itself may have acknowledged an earlier write.
+func TestOnlyWritesStartedAfterTheKillCount(t *testing.T) {
 	o := newOutage()
 	late := func(d time.Duration) time.Time { return o.began.Add(d) }
 	o.acknowledged(1, late(-time.Second), late(time.Second))
@@ -32,8 +31,7 @@ func TestOnlyWritesThatBeginAfterTheDeathCount(t *testing.T) {
 	}
 }
 
-// In a planned stop the slowest write counts that was under way meanwhile, also
-// if it began before.
+// Every write that overlaps the stop counts, even if it began earlier.
 func TestTheSlowestWriteOfAPlannedStopCounts(t *testing.T) {
 	o := newOutage()
 	late := func(d time.Duration) time.Time { return o.began.Add(d) }
@@ -47,7 +45,7 @@ func TestTheSlowestWriteOfAPlannedStopCounts(t *testing.T) {
 	}
 }
 
-func TestTheStoreThatLeadsMostIsChosen(t *testing.T) {
+func TestTheStoreWithTheMostLeadersIsChosen(t *testing.T) {
 	store, led := busiest(map[ident.ShardID]known{1: {leader: 1}, 2: {leader: 3}, 3: {leader: 3}, 4: {leader: 2}})
 	if store != 3 || !slices.Equal(led, []ident.ShardID{2, 3}) {
 		t.Errorf("store %v with %v", store, led)
@@ -62,7 +60,7 @@ func TestAKeyIsFoundForEachShard(t *testing.T) {
 	}
 }
 
-func TestSharesOfFewFigures(t *testing.T) {
+func TestPercentilesOfSmallSamples(t *testing.T) {
 	few := []time.Duration{1, 2, 3, 4}
 	for share, want := range map[float64]time.Duration{0: 1, 0.25: 1, 0.5: 2, 0.99: 4, 1: 4} {
 		if got := at(few, share); got != want {

@@ -81,7 +81,7 @@ func TestTheTimelineAddsUp(t *testing.T) {
 	})
 }
 
-func TestNothingOfTheWarmupIsCounted(t *testing.T) {
+func TestWarmupIsNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		began := time.Now()
@@ -102,10 +102,9 @@ func TestNothingOfTheWarmupIsCounted(t *testing.T) {
 	})
 }
 
-// A store that stops for a second: of ten callers in a closed loop each loses
-// one operation, and p99 does not notice. In an open loop a tenth of all
-// operations was due in that second.
-func TestAnOpenLoopFeelsAPause(t *testing.T) {
+// The store pauses for a second. In a closed loop that delays one operation per caller, which
+// p99 misses. In an open loop it delays a tenth of all operations.
+func TestAnOpenLoopMeasuresAPause(t *testing.T) {
 	measure := func(rate float64) (p99, longest time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newStore(10 * time.Millisecond)
@@ -146,7 +145,7 @@ func TestAnOpenLoopKeepsItsRate(t *testing.T) {
 	})
 }
 
-func TestAnOverloadedOpenLoopSaysSo(t *testing.T) {
+func TestAnOpenLoopReportsOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := config(newStore(10*time.Millisecond), "get")
 		c.Rate = 4000 // ten callers manage 1,000
@@ -164,8 +163,8 @@ func TestAnOverloadedOpenLoopSaysSo(t *testing.T) {
 	})
 }
 
-// A store that stops answering before the window ends must look like it.
-func TestWhatIsNotAnsweredInTimeCounts(t *testing.T) {
+// The result must show a store that stops responding before the window ends.
+func TestUnansweredOperationsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		s.stalls, s.goesOn = time.Now().Add(8*time.Second), time.Now().Add(12*time.Second)
@@ -286,7 +285,7 @@ func TestCancellingEndsTheLoad(t *testing.T) {
 	})
 }
 
-func TestServersAreChargedForTheirTime(t *testing.T) {
+func TestServerCPUTimeIsMeasured(t *testing.T) {
 	c := config(newStore(100*time.Microsecond), "get")
 	c.Servers = []usage.Process{{Kind: "kvnode", PID: usage.Self().PID}, {Kind: "router", PID: usage.Self().PID}}
 	c.Warmup, c.Duration = 100*time.Millisecond, time.Second

@@ -47,7 +47,7 @@ func TestWritesOfUnknownOutcomeMayGoEitherWay(t *testing.T) {
 	}
 }
 
-func TestARefusedWriteThatHadNoEffectIsRight(t *testing.T) {
+func TestARefusedWriteWithoutEffectPasses(t *testing.T) {
 	v := verify(t, func(s *store) {
 		s.put = func(string, []byte) (bool, error) {
 			if s.puts%7 == 0 {
@@ -61,7 +61,7 @@ func TestARefusedWriteThatHadNoEffectIsRight(t *testing.T) {
 	}
 }
 
-// Stores with a bug each, and what the check must say of them.
+// Each case is a store with one bug and the expected report.
 func TestBrokenStoresAreCaught(t *testing.T) {
 	after := func(s *store, n int, then func(key string, value []byte) []byte) func(string, []byte) ([]byte, error) {
 		return func(key string, value []byte) ([]byte, error) {
@@ -132,7 +132,7 @@ func TestBrokenStoresAreCaught(t *testing.T) {
 	}
 }
 
-func TestValuesOfAnEarlierRunAreCountedApart(t *testing.T) {
+func TestValuesOfAnEarlierRunAreCountedSeparately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		c := config(s, "read=1,update=1")
@@ -145,9 +145,8 @@ func TestValuesOfAnEarlierRunAreCountedApart(t *testing.T) {
 	})
 }
 
-// What is written again after a failure may take effect long after the second
-// attempt was acknowledged, and other writes after that.
-func TestFillingAgainIsNotTakenForAStaleRead(t *testing.T) {
+// A failed attempt may take effect long after its retry and later writes were acknowledged.
+func TestARetriedFillIsNotReportedAsAStaleRead(t *testing.T) {
 	var late [][2]string
 	v := verify(t, func(s *store) {
 		s.put = func(key string, value []byte) (bool, error) {

@@ -26,7 +26,7 @@ func TestNoTwoLinesLookAlike(t *testing.T) {
 	}
 }
 
-func TestWhatWasNotMeasuredIsADash(t *testing.T) {
+func TestMissingMeasurementsAreShownAsDashes(t *testing.T) {
 	b := &result.Bench{Verdicts: []result.Verdict{{}}, Cells: []*result.Cell{{Rounds: []*result.Run{{}}}}}
 	for i, cell := range slices.Concat(verdicts(b).rows[0][3:], cells(b).rows[0][5:10]) {
 		if cell != "-" {

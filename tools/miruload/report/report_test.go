@@ -65,7 +65,7 @@ func TestABenchInMarkdown(t *testing.T) {
 	}
 }
 
-func TestABenchAsAPageThatNeedsNothingElse(t *testing.T) {
+func TestABenchAsSelfContainedHTML(t *testing.T) {
 	var out bytes.Buffer
 	if err := report.BenchHTML(&out, bench()); err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestABenchAsAPageThatNeedsNothingElse(t *testing.T) {
 	alone(t, page)
 }
 
-func TestARunAsAPage(t *testing.T) {
+func TestARunAsHTML(t *testing.T) {
 	r := measured("miruvor", "ycsb-b", 64, 1000, 50)
 	r.Errors = map[string]int64{"refused BUSY <now>": 3}
 	var out bytes.Buffer
@@ -90,7 +90,7 @@ func TestARunAsAPage(t *testing.T) {
 }
 
 // A run in which nothing succeeded has no latencies to draw.
-func TestARunOfErrorsAloneIsAPageToo(t *testing.T) {
+func TestARunWithOnlyErrorsAsHTML(t *testing.T) {
 	r := &result.Run{
 		Seconds: 1, Errors: map[string]int64{"refused NO_QUORUM": 9},
 		Latency:  map[string]result.Latency{result.All: {}},
@@ -114,9 +114,8 @@ func TestARunForTheTerminal(t *testing.T) {
 		"41.3", "50 %", "3 MiB", "1 wrong", "key 5: not found", "others took 80 %")
 }
 
-// Latencies of an open loop hold what was due and never sent: that is no
-// throughput.
-func TestWhatWasNeverSentIsNoThroughput(t *testing.T) {
+// The latencies of an open loop include operations that were due but never sent.
+func TestUnsentOperationsDoNotCountAsThroughput(t *testing.T) {
 	r := measured("miruvor", "ycsb-a", 64, 1000, 50)
 	r.Unsent = 30_000
 	r.Latency = map[string]result.Latency{result.All: {Count: 40_000}, "read": {Count: 20_000}, "update": {Count: 20_000}}
@@ -125,7 +124,7 @@ func TestWhatWasNeverSentIsNoThroughput(t *testing.T) {
 	contains(t, out.String(), "all      1,000", "read       500", "update     500")
 }
 
-// One operation, or one point of a study, has a chart without any extent.
+// With one operation or one point, the chart's axes have a range of zero.
 func TestASinglePointIsDrawn(t *testing.T) {
 	r := measured("miruvor", "put", 1, 1, 50)
 	r.Timeline = []result.Interval{{Seconds: 1, OpsPerSecond: 1, P50: 200, P99: 200, Max: 200}}
@@ -140,7 +139,7 @@ func TestASinglePointIsDrawn(t *testing.T) {
 	}
 }
 
-// An outage is a line that falls to nothing, not one that leads across.
+// The line must drop to zero, not bridge the gap.
 func TestAnOutageIsSeenInTheThroughput(t *testing.T) {
 	r := measured("miruvor", "put", 64, 1000, 50)
 	page := func() string {
@@ -166,8 +165,8 @@ func TestAnOutageIsSeenInTheThroughput(t *testing.T) {
 	}
 }
 
-// What one of the two does not know has not changed.
-func TestComparingWithAnUnknownCostSaysNothingOfIt(t *testing.T) {
+// A figure that one result lacks is not a change.
+func TestComparingSkipsAnUnknownCost(t *testing.T) {
 	from, to := bench(), bench()
 	for _, r := range to.Cells[0].Rounds {
 		r.CPUPerOp = nil
@@ -179,7 +178,7 @@ func TestComparingWithAnUnknownCostSaysNothingOfIt(t *testing.T) {
 	}
 }
 
-func TestComparingTellsChangeFromNoise(t *testing.T) {
+func TestComparingSeparatesChangeFromNoise(t *testing.T) {
 	from, to := bench(), bench()
 	for _, r := range to.Cells[0].Rounds {
 		r.CPUPerOp[result.Total] /= 2 // far outside of what the rounds differ by
@@ -195,7 +194,7 @@ func TestComparingTellsChangeFromNoise(t *testing.T) {
 	}
 }
 
-func TestComparingWarnsOfWhatCannotBeCompared(t *testing.T) {
+func TestComparingWarnsOfIncomparableResults(t *testing.T) {
 	from, to := bench(), bench()
 	to.Machine.Cores = 64
 	to.Cells[1].Rounds[0].Load.Keys = 5

@@ -25,7 +25,7 @@ func study() *result.Study {
 	}
 }
 
-func TestAStudyAsAPage(t *testing.T) {
+func TestAStudyAsHTML(t *testing.T) {
 	var out bytes.Buffer
 	if err := report.StudyHTML(&out, study()); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-func TestPercentilesAreThoseOfTheValues(t *testing.T) {
+func TestPercentilesMatchTheValues(t *testing.T) {
 	h := hdr.New(1, 1_000_000, 3)
 	r := rand.New(rand.NewPCG(1, 1))
 	var values []int64
@@ -59,7 +59,7 @@ func TestPercentilesAreThoseOfTheValues(t *testing.T) {
 	}
 }
 
-func TestNothingRecordedIsNotAnError(t *testing.T) {
+func TestAnEmptyRecordingIsNotAnError(t *testing.T) {
 	h := hdr.New(1, 1000, 3)
 	if l := result.LatencyOf(h); l.Count != 0 || l.Max != 0 {
 		t.Errorf("%+v", l)
@@ -106,7 +106,7 @@ func TestRatiosAreTakenRoundByRound(t *testing.T) {
 	}
 }
 
-func TestAResultComesBackFromItsFile(t *testing.T) {
+func TestAResultFileRoundTrips(t *testing.T) {
 	b := &result.Bench{
 		Format: result.Format, Version: "v1", Started: time.Now().UTC().Truncate(time.Second), Machine: result.ThisMachine(),
 		Cells:    []*result.Cell{{System: "etcd", Work: "put", Callers: 64, Rounds: []*result.Run{run(1, 2), run(3, 4)}}},

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestGrowthIsSeenWhereverItIs(t *testing.T) {
+func TestMemoryGrowthIsDetectedAtAnyPoint(t *testing.T) {
 	p := &pass{keys: 100, before: 10, seen: []sample{{0, 12}, {9, 15}, {10, 14}, {100, 40}}}
 	if p.peak(0, 10) != 15 || p.peak(10, 101) != 40 || p.growth() != 30 {
 		t.Errorf("%d, %d, %d", p.peak(0, 10), p.peak(10, 101), p.growth())
@@ -17,7 +17,7 @@ func TestGrowthIsSeenWhereverItIs(t *testing.T) {
 	}
 }
 
-func TestAKeyThatComesTwiceOrLateIsNoticed(t *testing.T) {
+func TestDuplicateAndUnorderedKeysAreDetected(t *testing.T) {
 	for _, keys := range []string{"a b b", "a c b"} {
 		var passed atomic.Uint64
 		see := ascending(&passed)

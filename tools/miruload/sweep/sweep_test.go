@@ -24,7 +24,7 @@ func measured(name string, cost map[int]float64) *measurement {
 	return m
 }
 
-func TestGrowthIsJudgedByTheTwoPointsThatAreAskedAbout(t *testing.T) {
+func TestGrowthComparesTheTwoSelectedPoints(t *testing.T) {
 	for cost, verdict := range map[float64]string{39: "1.30 times as much", 40: "missed", 26: "met"} {
 		said := measured("shards", map[int]float64{1: 1, 8: 30, 64: cost, 256: 900}).verdict()
 		if !strings.Contains(said, verdict) {
@@ -39,7 +39,7 @@ func TestGrowthIsJudgedByTheTwoPointsThatAreAskedAbout(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeVariedIsRefused(t *testing.T) {
+func TestInvalidSweepsAreRefused(t *testing.T) {
 	for what, c := range map[string]Config{
 		"weather": {Only: []string{"weather"}}, "rounds": {Rounds: 21}, "window": {Window: time.Microsecond}, "at most": {Most: -1},
 	} {

@@ -85,7 +85,7 @@ func TestTheHTTPTarget(t *testing.T) {
 	}
 }
 
-// What answers 404 to everything is no store without keys.
+// A server that always returns 404 must not pass for an empty store.
 func TestAnUnrelatedHTTPServerIsRejected(t *testing.T) {
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()

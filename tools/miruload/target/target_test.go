@@ -26,7 +26,7 @@ func open(t *testing.T, name string, o target.Options) target.KV {
 	return kv
 }
 
-func TestMiruvorReadsWhatItWrote(t *testing.T) {
+func TestTheMiruvorTargetReadsItsWrites(t *testing.T) {
 	for _, name := range []string{"miruvor", "miruvor-unary"} {
 		t.Run(name, func(t *testing.T) {
 			r := targettest.NewRouter(t)
