@@ -226,7 +226,7 @@ func (k *coordinator) startOperation(ctx context.Context, op *operator.Operator,
 		return meta.Refuse("%v", err)
 	}
 	k.metrics.operators.WithLabelValues(op.By, "begun").Inc()
-	k.log.Info("operator", "number", op.Number, "shard", op.Shard, "by", op.By, "from", op.From, "to", op.To, "why", op.Why)
+	k.log.Info("operation started", "number", op.Number, "shard", op.Shard, "by", op.By, "from", op.From, "to", op.To, "why", op.Why)
 	return nil
 }
 
@@ -255,7 +255,7 @@ func (k *coordinator) logEnd(r operator.Record) {
 		outcome = "given up"
 	}
 	k.metrics.operators.WithLabelValues(r.By, outcome).Inc()
-	k.log.Info("operator ended", "number", r.Number, "shard", r.Shard, "outcome", r.Outcome, "after", r.Ended.Sub(r.Began).Round(time.Millisecond))
+	k.log.Info("operation ended", "number", r.Number, "shard", r.Shard, "outcome", r.Outcome, "after", r.Ended.Sub(r.Began).Round(time.Millisecond))
 }
 
 // input is what the schedulers look at.

@@ -8,9 +8,12 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
+// DefaultElectionTicks is the election timeout. Raft randomizes it up to twice that.
+const DefaultElectionTicks = 10
+
 // Config holds the timing and batching settings of a replica.
 type Config struct {
-	ElectionTicks  int // default 10
+	ElectionTicks  int // default DefaultElectionTicks
 	HeartbeatTicks int // default 2
 	// RoundsInFlight bounds the entries of this replica that are proposed and
 	// not committed; more writes wait and share the next entry. Default 2.
@@ -32,7 +35,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.ElectionTicks == 0 {
-		c.ElectionTicks = 10
+		c.ElectionTicks = DefaultElectionTicks
 	}
 	if c.HeartbeatTicks == 0 {
 		c.HeartbeatTicks = 2

@@ -78,7 +78,7 @@ func refusal(r *Request, why shard.Refusal) *kvpb.ErrorDetail {
 	case shard.AboveLevel:
 		return aboveLevel(r.hosted, r.proposal.Command.Level())
 	case shard.EntryBudgetExceeded:
-		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "those who wrote at the same time made values of %d MiB: send it again", command.MaxOutput>>20)
+		return refused(kvpb.Reason_REASON_BUSY, r.shard(), "concurrent writes produced %d MiB of values: retry", command.MaxOutput>>20)
 	}
 	return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the value would exceed %d bytes", command.MaxValue)
 }

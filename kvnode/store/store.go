@@ -120,7 +120,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.TurnBytes, 256<<10)
 	setDefault(&c.Raft.RunBytes, c.TurnBytes/2)
 	setDefault(&c.QuiesceAfter, quiesceAfter)
-	setDefault(&c.Raft.ElectionTicks, 10)
+	setDefault(&c.Raft.ElectionTicks, shard.DefaultElectionTicks)
 	setDefault(&c.Raft.Newest, level.Newest)
 	setDefault(&c.SyncEvery, 200*time.Millisecond)
 	setDefault(&c.MaxInFlightBytes, 256<<20)

@@ -75,7 +75,7 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	defer scout.Close()
 	found, err := scout.Discover(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("asking %v who serves the cluster: %w", endpoints, err)
+		return nil, fmt.Errorf("discover the cluster at %v: %w", endpoints, err)
 	}
 	if len(found.Pds) == 0 {
 		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
