@@ -137,7 +137,7 @@ func TestPlacementCommandsAsText(t *testing.T) {
 		{"config set placement.replicas 1 --yes", []string{"placement.replicas is now 1"}},
 		{"config get", []string{"placement.replicas", "5  (default 3)", "hot.floor"}},
 		{"hot --span 1ms", []string{"WRITES/S"}},
-		{"hot --span 300ms --timeout 200ms", []string{"WRITES/S"}},
+		{"hot --span 3100ms --timeout 3s", []string{"WRITES/S"}}, // the span may exceed the timeout
 		{"watch", []string{"2 of 3 stores up", "####", "add learner on store 4", "! store 3 is down for 6 m"}},
 	} {
 		got := pd.run(strings.Fields(c.args)...)
