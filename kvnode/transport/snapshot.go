@@ -25,6 +25,7 @@ const snapshotIdleTimeout = 30 * time.Second
 
 // SnapshotStream is the sending end of a snapshot.
 type SnapshotStream struct {
+	ctx    context.Context
 	cancel context.CancelFunc
 	stream grpc.ClientStreamingClient[peerpb.SnapshotChunk, peerpb.SnapshotReceived]
 	// answered gets the answer, which may come before all is sent.
@@ -44,7 +45,7 @@ func (t *Transport) OpenSnapshot(ctx context.Context, store ident.StoreID, heade
 		return nil, fmt.Errorf("no address of store %v is known", store)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	out := &SnapshotStream{cancel: cancel, answered: make(chan answer, 1)}
+	out := &SnapshotStream{ctx: ctx, cancel: cancel, answered: make(chan answer, 1)}
 	var err error
 	if out.stream, err = s.peers().Snapshot(ctx); err != nil {
 		out.Close()
@@ -77,6 +78,10 @@ func (s *SnapshotStream) Send(c *peerpb.SnapshotChunk) error {
 
 // Finish waits for the receiver's answer.
 func (s *SnapshotStream) Finish() (*peerpb.SnapshotReceived, error) {
+	// Cancelling closes the connection asynchronously, so a clean end could overtake it.
+	if err := s.ctx.Err(); err != nil {
+		return nil, err
+	}
 	_ = s.stream.CloseSend() // the answer says what was wrong
 	a := <-s.answered
 	if a.err != nil {
