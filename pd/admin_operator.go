@@ -23,7 +23,7 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 			if i == int(req.History) {
 				break
 			}
-			op := k.described(r.Operator, nil)
+			op := k.described(r.Operation, nil)
 			op.EndedMs, op.Outcome, op.Waits = r.Ended.UnixMilli(), r.Outcome, ""
 			resp.History = append(resp.History, op)
 		}
@@ -35,7 +35,7 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 }
 
 // described converts an operation for the API. The shard is nil if it has ended.
-func (k *coordinator) described(op *operator.Operator, sh *cluster.ShardInfo) *pdpb.Operator {
+func (k *coordinator) described(op *operator.Operation, sh *cluster.ShardInfo) *pdpb.Operator {
 	o := &pdpb.Operator{
 		Number: op.Number, Shard: uint64(op.Shard), By: op.By, Why: op.Why,
 		From: op.From.String(), To: op.To.String(),
@@ -75,7 +75,7 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 		op, shard := k.placing.controller.On(ident.ShardID(req.Shard)), req.Shard
 		if req.Number != 0 {
 			running := k.placing.controller.Running()
-			i := slices.IndexFunc(running, func(op *operator.Operator) bool { return op.Number == req.Number })
+			i := slices.IndexFunc(running, func(op *operator.Operation) bool { return op.Number == req.Number })
 			if i < 0 && k.placing.controller.Cancelled(req.Number, cancelled) {
 				return nil // a retry after a lost response
 			} else if i < 0 {

@@ -30,7 +30,7 @@ const (
 )
 
 // startRequest persists a request and starts its operation.
-func (k *coordinator) startRequest(ctx context.Context, op *operator.Operator, wish *pdpb.Wish) error {
+func (k *coordinator) startRequest(ctx context.Context, op *operator.Operation, wish *pdpb.Wish) error {
 	err := k.updateSteering(ctx, func(s *pdpb.Steering) error {
 		s.Wishes = slices.DeleteFunc(s.Wishes, func(w *pdpb.Wish) bool { return w.Shard == wish.Shard })
 		if len(s.Wishes) >= maxRequests {

@@ -56,7 +56,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 
 // findByNonce returns the operation that a retried request has already started, possibly under
 // an earlier leader.
-func (k *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operator.Operator {
+func (k *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operator.Operation {
 	if req.Nonce == 0 {
 		return nil
 	}
@@ -115,7 +115,7 @@ func chooseHost(scene *placement.Scene, sh *cluster.ShardInfo, from, to ident.St
 	q := &placement.Question{Shard: sh, Urgent: true}
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; p.Votes() && p.Store() != from {
-			q.Kept = append(q.Kept, p.Store())
+			q.Staying = append(q.Staying, p.Store())
 		}
 	}
 	if to == 0 {
@@ -156,7 +156,7 @@ func chooseLeader(scene *placement.Scene, sh *cluster.ShardInfo, to ident.StoreI
 // PlanBalance implements pdpb.PlacementServer.
 func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	var in schedule.Input
-	var running []*operator.Operator
+	var running []*operator.Operation
 	if err := a.do(ctx, func(k *coordinator) (err error) {
 		in, running = k.input(), k.placing.controller.Running()
 		in.Paused = func(name string) bool { return name != "balance" && name != "leaders" }

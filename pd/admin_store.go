@@ -63,7 +63,7 @@ func (k *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 		k.stale = true // its outcome may be unknown
 		return err
 	}
-	k.withView(func(v *cluster.View) { v.PromiseStore(store.Store, uint64(store.Revision)) })
+	k.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
 	k.updatePicture(time.Now())
 	k.log.Info("store updated by an administrator", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
 	k.notifyStreams()

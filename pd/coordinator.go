@@ -111,7 +111,7 @@ func (k *coordinator) loadRecords(ctx context.Context) error {
 	k.withView(func(v *cluster.View) {
 		v.SetLevel(stored)
 		for _, s := range p.StoresByRevision() {
-			v.PromiseStore(s.Store, uint64(s.Revision))
+			v.ApplyStore(s.Store, uint64(s.Revision))
 		}
 		if p.Founding == nil || !p.Founding.Done {
 			return
@@ -119,7 +119,7 @@ func (k *coordinator) loadRecords(ctx context.Context) error {
 		for _, s := range p.Shards {
 			k.recordShard(v, s)
 		}
-		v.PromiseFounded()
+		v.SetBootstrapped()
 	})
 	steering, err := k.won.ReadSteering(ctx)
 	if err != nil {
@@ -133,7 +133,7 @@ func (k *coordinator) loadRecords(ctx context.Context) error {
 
 func (k *coordinator) recordShard(v *cluster.View, s meta.Shard) {
 	k.shards[ident.ShardID(s.Id)] = s
-	v.PromiseShard(s.Shard, time.Now())
+	v.ApplyShard(s.Shard, time.Now())
 }
 
 // notifyStreams tells the streams that records have changed.

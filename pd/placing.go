@@ -218,7 +218,7 @@ func (k *coordinator) pass(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-func (k *coordinator) startOperation(ctx context.Context, op *operator.Operator, now time.Time) error {
+func (k *coordinator) startOperation(ctx context.Context, op *operator.Operation, now time.Time) error {
 	if err := k.reserveNumbers(ctx); err != nil {
 		return err
 	}

@@ -64,11 +64,11 @@ func (m *moving) spread() (replicas, leaders map[uint64]int, wrong error) {
 				leaders[p.Store]++
 			}
 			if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(s.Shard.Stores, p.Store) {
-				wrong = fmt.Errorf("shard %d has %v and is promised to %v", s.Shard.Id, sh.peers, s.Shard.Stores)
+				wrong = fmt.Errorf("shard %d has %v and is recorded to %v", s.Shard.Id, sh.peers, s.Shard.Stores)
 			}
 		}
 		if len(sh.peers) != 3 || len(s.Shard.Stores) != 3 {
-			wrong = fmt.Errorf("shard %d has %v and is promised to %v", s.Shard.Id, sh.peers, s.Shard.Stores)
+			wrong = fmt.Errorf("shard %d has %v and is recorded to %v", s.Shard.Id, sh.peers, s.Shard.Stores)
 		}
 	}
 	return replicas, leaders, wrong

@@ -143,7 +143,7 @@ func (k *coordinator) forceRecovery(ctx context.Context, word recovery) error {
 	}
 	k.withView(func(v *cluster.View) {
 		for _, s := range banned {
-			v.PromiseStore(s.Store, uint64(s.Revision))
+			v.ApplyStore(s.Store, uint64(s.Revision))
 		}
 		k.recordShard(v, shard)
 	})

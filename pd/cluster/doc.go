@@ -1,6 +1,6 @@
 // Package cluster holds the placement driver's soft state: live stores, their replicas and the
-// leader of each shard. A View combines store reports (reports.go) with the records in etcd,
-// which the API calls promises. From them it derives routes (routes.go), instructions to
+// leader of each shard. A View combines store reports (reports.go) with the records in etcd.
+// From them it derives routes (routes.go), instructions to
 // stores (forming.go, moving.go), recovery decisions (outage.go, reforming.go) and health
 // issues (findings.go). A shard's first generation is formed like a recovered one, from base 0
 // (R20).

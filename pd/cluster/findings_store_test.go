@@ -90,7 +90,7 @@ func TestAStoreGetsAGracePeriodAfterAShardMoves(t *testing.T) {
 	w := newWorld(t)
 	w.form()
 	w.passReporting(time.Hour)
-	w.PromiseShard(proto.CloneOf(w.shards[1].record), w.now)
+	w.ApplyShard(proto.CloneOf(w.shards[1].record), w.now)
 	w.report(3, false, reserved(1, 3))
 	w.wantsFindings()
 	w.passReporting(6 * time.Second)
@@ -100,7 +100,7 @@ func TestAStoreGetsAGracePeriodAfterAShardMoves(t *testing.T) {
 func TestARemovedStoreIsListedWithoutReplicas(t *testing.T) {
 	w := newWorld(t)
 	w.form()
-	w.PromiseStore(&metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}, 100)
+	w.ApplyStore(&metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}, 100)
 	if s := w.StoreStatuses(w.now)[0]; s.Replicas != 0 || s.Leaders != 0 {
 		t.Errorf("listed as %v", s)
 	}

@@ -24,7 +24,7 @@ func TestContactsWithAnotherClusterAreReported(t *testing.T) {
 	expect("probably lost its data directory", true)
 	expect("start 3 more", false)
 
-	v.PromiseFounded()
+	v.SetBootstrapped()
 	expect("another cluster", false)
 	v.NoteForeignDrivers("router at r:1", []*pdpb.ForeignDriver{{Addr: "p:1", Cluster: 2}}, now)
 	expect("at p:1 belongs to another cluster, 0000000000000002, and is skipped by: router at r:1", true)

@@ -35,7 +35,7 @@ func TestAStoreLeavesAShardOnlyOnceItCannotRejoin(t *testing.T) {
 	}{
 		{"all is done", func(*metapb.Shard, map[ident.StoreID]*pdpb.ReplicaReport) {}, ""},
 		{"the leader does not report", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) { delete(r, 1) }, "no leader"},
-		{"another generation is promised", func(s *metapb.Shard, _ map[ident.StoreID]*pdpb.ReplicaReport) { s.Generation = 2 }, "etcd records 2"},
+		{"another generation is recorded", func(s *metapb.Shard, _ map[ident.StoreID]*pdpb.ReplicaReport) { s.Generation = 2 }, "etcd records 2"},
 		{"an earlier order may come", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) { r[1].Fence.Number = 2 }, "fence"},
 		{"an earlier term's order may come", func(_ *metapb.Shard, r map[ident.StoreID]*pdpb.ReplicaReport) {
 			r[1].Fence = &metapb.Fence{Term: 8, Number: 30}
@@ -76,7 +76,7 @@ func TestCreateAndDiscardFollowTheShardRecord(t *testing.T) {
 	promise := func(stores ...uint64) {
 		s := proto.CloneOf(w.shards[1].record)
 		s.Stores = stores
-		w.PromiseShard(s, w.now)
+		w.ApplyShard(s, w.now)
 	}
 	promise(1, 2, 3, 4)
 	w.wants(w.orders(4), "Create 1")
@@ -93,7 +93,7 @@ func TestCreateAndDiscardFollowTheShardRecord(t *testing.T) {
 	}
 	w.wants(w.orders(4), "")
 
-	// Of a member nothing is discarded, whatever was promised.
+	// Of a member nothing is discarded, whatever was recorded.
 	promise(1, 2)
 	w.wants(w.orders(3), "")
 }
@@ -111,7 +111,7 @@ func TestAWaitingReplicaOfAnOldGenerationIsRecreated(t *testing.T) {
 	s := proto.CloneOf(w.shards[1].record)
 	s.Generation, s.Stores = 2, []uint64{1, 2, 3, 4}
 	s.Formation.Generation = 2
-	w.PromiseShard(s, w.now)
+	w.ApplyShard(s, w.now)
 	// No leader of the new generation has told who its members are.
 	w.report(4, true)
 	w.wants(w.orders(4), "")
@@ -141,7 +141,7 @@ func TestAStoreThatLeftGetsNoFormInstruction(t *testing.T) {
 	w.report(1, false, r)
 	s := proto.CloneOf(w.shards[1].record)
 	s.Stores = []uint64{1, 2}
-	w.PromiseShard(s, w.now)
+	w.ApplyShard(s, w.now)
 	w.wants(w.orders(3), "Discard 1")
 	w.report(3, true, running(2, 3, 2, 1))
 	w.wants(w.orders(3), "")

@@ -49,13 +49,13 @@ func dark(t *testing.T) *world {
 	return w
 }
 
-// resolveOnce promises what follows and returns the record, nil if nothing does.
+// resolveOnce records what follows and returns the record, nil if nothing does.
 func (w *world) resolveOnce() *metapb.Shard {
 	next := w.Resolutions(w.now)
 	if len(next) == 0 {
 		return nil
 	}
-	w.PromiseShard(next[0], w.now)
+	w.ApplyShard(next[0], w.now)
 	return next[0]
 }
 
@@ -169,7 +169,7 @@ func TestConditionsThatPreventSealing(t *testing.T) {
 		"only one store answers": func(w *world) {
 			w.stores[2].lastReport, w.stores[3].lastReport = w.now.Add(-time.Minute), w.now.Add(-time.Minute)
 		},
-		"stores run what was never promised": func(w *world) {
+		"stores run what was never recorded": func(w *world) {
 			ahead := running(1, 1, 0, 9)
 			ahead.Epoch.Generation = 7
 			w.report(1, false, ahead)
@@ -276,10 +276,10 @@ func TestTheNextDriverResumesARecovery(t *testing.T) {
 	w := sealedWorld(t, told(1, 5, 5), told(2, 7, 5), told(3, 6, 5))
 	next := New(0xc1, w.settings, 10, w.now)
 	for i := 1; i <= 3; i++ {
-		next.PromiseStore(w.stores[ident.StoreID(i)].record, uint64(i))
+		next.ApplyStore(w.stores[ident.StoreID(i)].record, uint64(i))
 	}
-	next.PromiseShard(proto.CloneOf(w.shards[1].record), w.now)
-	next.PromiseFounded()
+	next.ApplyShard(proto.CloneOf(w.shards[1].record), w.now)
+	next.SetBootstrapped()
 	for i := 1; i <= 3; i++ {
 		session, err := next.Connect(identity(i, 1))
 		if err != nil {
@@ -307,7 +307,7 @@ func TestAnAdministratorMayAcceptALoss(t *testing.T) {
 	if text := strings.Join(said.Loss, "\n"); !strings.Contains(text, "only store 1 had applied") {
 		t.Errorf("it may cost %q", text)
 	}
-	w.PromiseShard(w.Recovered(1, nil), w.now)
+	w.ApplyShard(w.Recovered(1, nil), w.now)
 	f := w.resolveOnce()
 	w.wants(f.Formation.BaseIndex, 7)
 	w.wants(len(f.Formation.Members), 3)
@@ -335,7 +335,7 @@ func TestAMinorityNeedsTheOthersDeclaredDead(t *testing.T) {
 		t.Errorf("it may cost %v", said.Loss)
 	}
 	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), false)
-	w.PromiseShard(w.Recovered(1, dead), w.now)
+	w.ApplyShard(w.Recovered(1, dead), w.now)
 	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), true)
 	w.wants(w.Accepted(1, dead[:1], said.Generation, said.Attempt), false)
 	w.wants(w.orders(1), "Seal 1")

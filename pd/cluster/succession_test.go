@@ -37,16 +37,16 @@ func TestANewTermWaitsForTheFirstReports(t *testing.T) {
 	w.wants(w.Status(w.now).Phase, PhaseRunning)
 }
 
-// succeed has the next driver lead, which knows only what was promised.
+// succeed has the next driver lead, which knows only what was recorded.
 func (w *world) succeed() {
 	successor := New(0xc1, w.settings, w.revision+1, w.now)
 	for _, s := range w.sortedStores() {
-		successor.PromiseStore(s.record, s.version)
+		successor.ApplyStore(s.record, s.version)
 	}
 	for _, sh := range w.sortedShards() {
-		successor.PromiseShard(sh.record, w.now)
+		successor.ApplyShard(sh.record, w.now)
 	}
-	successor.PromiseFounded()
+	successor.SetBootstrapped()
 	w.View = successor
 }
 
@@ -59,7 +59,7 @@ func TestANewTermKnowsWhereAShardHasMoved(t *testing.T) {
 	w.register(5, 1)
 	s := proto.CloneOf(w.shards[1].record)
 	s.Stores = []uint64{1, 4, 5}
-	w.PromiseShard(s, w.now)
+	w.ApplyShard(s, w.now)
 	w.succeed()
 	for i := 1; i <= 3; i++ {
 		w.connect(i, 1)

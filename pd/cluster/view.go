@@ -132,10 +132,10 @@ func (v *View) SetDownAfter(d time.Duration) { v.downAfter = d }
 // SetReplicas sets how many voters each shard should have, zero for the default.
 func (v *View) SetReplicas(n int) { v.replicas = n }
 
-// PromiseStore applies a store's record, unless a later version (its etcd revision) is known.
+// ApplyStore applies a store's record, unless a later version (its etcd revision) is known.
 // Records of different stores must arrive in version order, or a store might take an
 // incomplete list for a complete one. A restart of the store ends its previous session.
-func (v *View) PromiseStore(record *metapb.Store, version uint64) {
+func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	id := ident.StoreID(record.Id)
 	s := v.stores[id]
 	if s == nil {
@@ -165,14 +165,14 @@ func (v *View) PromiseStore(record *metapb.Store, version uint64) {
 func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	id := ident.StoreID(record.Id)
 	_, known := v.stores[id]
-	v.PromiseStore(record, version)
+	v.ApplyStore(record, version)
 	if !known {
 		v.stores[id].joined = now
 	}
 }
 
-// PromiseShard applies a shard's record.
-func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
+// ApplyShard applies a shard's record.
+func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	id := ident.ShardID(record.Id)
 	sh := v.shards[id]
 	if sh == nil {
@@ -199,8 +199,8 @@ func (v *View) PromiseShard(record *metapb.Shard, now time.Time) {
 	v.refreshRoute(sh)
 }
 
-// PromiseFounded says that no further first shard will come.
-func (v *View) PromiseFounded() { v.founded = true }
+// SetBootstrapped says that no further first shard will come.
+func (v *View) SetBootstrapped() { v.founded = true }
 
 // Founded reports whether all initial shards are recorded.
 func (v *View) Founded() bool { return v.founded }

@@ -41,15 +41,15 @@ func newWorld(t *testing.T) *world {
 		{Id: 1, Range: &metapb.HashRange{First: 0, Last: 1<<31 - 1}, Version: 1, Stores: []uint64{1, 2, 3}},
 		{Id: 2, Range: &metapb.HashRange{First: 1 << 31, Last: 1<<32 - 1}, Version: 1, Stores: []uint64{2, 3, 1}},
 	} {
-		w.PromiseShard(s, w.now)
+		w.ApplyShard(s, w.now)
 	}
-	w.PromiseFounded()
+	w.SetBootstrapped()
 	return w
 }
 
 func (w *world) register(store int, boot uint64) {
 	w.version++
-	w.PromiseStore(&metapb.Store{
+	w.ApplyStore(&metapb.Store{
 		Id: uint64(store), Addr: fmt.Sprintf("10.0.0.%d:7600", store), State: metapb.StoreState_STORE_STATE_UP,
 		Boot: boot, Nonce: boot * 10, DirectoryId: fmt.Sprintf("dir-%d", store),
 	}, w.version)
@@ -108,7 +108,7 @@ func (w *world) form() {
 	}
 	for _, sh := range w.Due(w.now) {
 		f := w.Formation(ident.ShardID(sh.Id), w.now)
-		w.PromiseShard(&metapb.Shard{Id: sh.Id, Range: sh.Range, Version: 1, Generation: 1, Stores: sh.Stores, Formation: f}, w.now)
+		w.ApplyShard(&metapb.Shard{Id: sh.Id, Range: sh.Range, Version: 1, Generation: 1, Stores: sh.Stores, Formation: f}, w.now)
 	}
 	for s := 1; s <= 3; s++ {
 		w.report(s, false, running(1, s, 1, 1), running(2, s, 2, 1))
@@ -144,7 +144,7 @@ func TestAShardIsReservedFormedAndStarted(t *testing.T) {
 
 	f := w.Formation(1, w.now)
 	w.wants(len(f.Members), 3)
-	w.PromiseShard(&metapb.Shard{
+	w.ApplyShard(&metapb.Shard{
 		Id: 1, Range: &metapb.HashRange{Last: 1<<31 - 1}, Version: 1, Generation: 1,
 		Stores: []uint64{1, 2, 3}, Formation: f,
 	}, w.now)
@@ -361,7 +361,7 @@ func TestAShardAheadOfItsRecordGetsNoInstructions(t *testing.T) {
 func TestDuplicateStoreAddressesAreReported(t *testing.T) {
 	w := newWorld(t)
 	w.form()
-	w.PromiseStore(&metapb.Store{Id: 4, Addr: "10.0.0.2:7600", State: metapb.StoreState_STORE_STATE_UP, Boot: 1}, 100)
+	w.ApplyStore(&metapb.Store{Id: 4, Addr: "10.0.0.2:7600", State: metapb.StoreState_STORE_STATE_UP, Boot: 1}, 100)
 	if f := inOneLine(w.Findings(w.now)); len(f) != 2 || !strings.Contains(f[1], "stores 2 and 4 share the address 10.0.0.2:7600") {
 		t.Errorf("findings: %v", f)
 	}
@@ -383,7 +383,7 @@ func TestThePerStoreIndexMissesNoInstruction(t *testing.T) {
 			case 0:
 				record := proto.CloneOf(w.shards[ident.ShardID(id)].record)
 				record.Stores = rapid.SliceOfNDistinct(rapid.Uint64Range(1, 4), 1, 4, rapid.ID[uint64]).Draw(rt, "stores")
-				w.PromiseShard(record, w.now)
+				w.ApplyShard(record, w.now)
 			case 1:
 				w.report(store, false, running(id, store, 1, 1))
 			case 2:

@@ -137,7 +137,7 @@ func (t *Term) markDone(ctx context.Context, f Founding) error {
 }
 
 // missing lists the planned shards that are not yet written.
-func (p Promises) missing() []*metapb.Shard {
+func (p Records) missing() []*metapb.Shard {
 	if p.Founding == nil {
 		return nil
 	}

@@ -14,7 +14,7 @@ func FuzzRecords(f *testing.F) {
 	f.Add([]byte(``), []byte(`{"id":-1}`), []byte(`{"stores":[null]}`))
 	f.Fuzz(func(t *testing.T, store, shard, founding []byte) {
 		kv := func(value []byte) []*mvccpb.KeyValue { return []*mvccpb.KeyValue{{Value: value, ModRevision: 5}} }
-		p, err := promises(kv(store), kv(shard), kv(founding))
+		p, err := decodeRecords(kv(store), kv(shard), kv(founding))
 		if err != nil {
 			return
 		}
@@ -24,7 +24,7 @@ func FuzzRecords(f *testing.F) {
 		if err1 != nil || err2 != nil || err3 != nil {
 			t.Fatal(err1, err2, err3)
 		}
-		again, err := promises(kv([]byte(wroteStore)), kv([]byte(wroteShard)), kv([]byte(wroteFounding)))
+		again, err := decodeRecords(kv([]byte(wroteStore)), kv([]byte(wroteShard)), kv([]byte(wroteFounding)))
 		if err != nil {
 			t.Fatalf("what was written cannot be read: %v", err)
 		}

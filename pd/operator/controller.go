@@ -18,14 +18,14 @@ const historySize = 1000
 // Controller keeps the operations of one term, at most one per shard.
 type Controller struct {
 	last    uint64 // the highest number given
-	running map[ident.ShardID]*Operator
+	running map[ident.ShardID]*Operation
 	history []Record // the oldest first
 	misses  map[ident.StoreID]misses
 }
 
 // Record is what is remembered of an operation that ended.
 type Record struct {
-	*Operator
+	*Operation
 	Ended time.Time
 	// Outcome is "done" or the reason for the failure.
 	Outcome string
@@ -39,11 +39,11 @@ const timeout = "timed out"
 
 // NewController returns an empty controller for a term.
 func NewController() *Controller {
-	return &Controller{running: make(map[ident.ShardID]*Operator), misses: make(map[ident.StoreID]misses)}
+	return &Controller{running: make(map[ident.ShardID]*Operation), misses: make(map[ident.StoreID]misses)}
 }
 
 // Take starts an operation. It fails if the shard already has one.
-func (c *Controller) Take(op *Operator, now time.Time) error {
+func (c *Controller) Take(op *Operation, now time.Time) error {
 	if other := c.running[op.Shard]; other != nil {
 		return fmt.Errorf("operation %d of %s is running for shard %v: %s; wait for it or cancel it",
 			other.Number, other.By, op.Shard, other.Why)
@@ -61,11 +61,11 @@ func (c *Controller) Last() uint64 { return c.last }
 func (c *Controller) CountFrom(last uint64) { c.last = last }
 
 // On is the operation of a shard, nil if it has none.
-func (c *Controller) On(shard ident.ShardID) *Operator { return c.running[shard] }
+func (c *Controller) On(shard ident.ShardID) *Operation { return c.running[shard] }
 
 // Asked is the operation that a request has begun, even if it has ended since;
 // nil if there is none.
-func (c *Controller) Asked(nonce uint64) *Operator {
+func (c *Controller) Asked(nonce uint64) *Operation {
 	for _, op := range c.running {
 		if op.Nonce == nonce {
 			return op
@@ -73,19 +73,19 @@ func (c *Controller) Asked(nonce uint64) *Operator {
 	}
 	for _, r := range c.history {
 		if r.Nonce == nonce {
-			return r.Operator
+			return r.Operation
 		}
 	}
 	return nil
 }
 
 // Running lists what is in progress, the oldest first.
-func (c *Controller) Running() []*Operator {
-	all := make([]*Operator, 0, len(c.running))
+func (c *Controller) Running() []*Operation {
+	all := make([]*Operation, 0, len(c.running))
 	for _, op := range c.running {
 		all = append(all, op)
 	}
-	slices.SortFunc(all, func(a, b *Operator) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortFunc(all, func(a, b *Operation) int { return cmp.Compare(a.Number, b.Number) })
 	return all
 }
 
@@ -141,18 +141,18 @@ func (c *Controller) Advance(p *cluster.Picture) (acts []*Act, ended []Record) {
 	return acts, ended
 }
 
-func (c *Controller) end(op *Operator, outcome string, now time.Time) Record {
+func (c *Controller) end(op *Operation, outcome string, now time.Time) Record {
 	delete(c.running, op.Shard)
 	if len(c.history) == historySize {
 		c.history = append(c.history[:0], c.history[1:]...)
 	}
-	r := Record{Operator: op, Ended: now, Outcome: outcome}
+	r := Record{Operation: op, Ended: now, Outcome: outcome}
 	c.history = append(c.history, r)
 	return r
 }
 
 // advance finds the current step, and the outcome if the operation has ended.
-func (op *Operator) advance(p *cluster.Picture, sh *cluster.ShardInfo) (outcome string) {
+func (op *Operation) advance(p *cluster.Picture, sh *cluster.ShardInfo) (outcome string) {
 	switch {
 	case sh == nil || sh.Generation != op.Generation:
 		return "the shard was recovered"
@@ -185,7 +185,7 @@ func (op *Operator) advance(p *cluster.Picture, sh *cluster.ShardInfo) (outcome 
 }
 
 // totalTimeout bounds an operation whose steps keep being undone.
-func (op *Operator) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
+func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	for _, s := range op.Steps {
 		sum += s.Timeout(sh)
 	}
@@ -194,7 +194,7 @@ func (op *Operator) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 
 // lostMember says which member is gone, so that a balancing operation yields to repair. An
 // urgent operation continues: it may be that repair.
-func (op *Operator) lostMember(p *cluster.Picture) string {
+func (op *Operation) lostMember(p *cluster.Picture) string {
 	if op.Urgent {
 		return ""
 	}
@@ -207,7 +207,7 @@ func (op *Operator) lostMember(p *cluster.Picture) string {
 }
 
 // lostTarget says which target store is gone or draining.
-func (op *Operator) lostTarget(p *cluster.Picture, sh *cluster.ShardInfo) string {
+func (op *Operation) lostTarget(p *cluster.Picture, sh *cluster.ShardInfo) string {
 	for _, step := range op.Steps {
 		add, ok := step.(AddLearner)
 		if !ok || add.Done(sh) {
@@ -224,13 +224,13 @@ func (op *Operator) lostTarget(p *cluster.Picture, sh *cluster.ShardInfo) string
 }
 
 // act returns the action of the current step, none while no leader reports.
-func (op *Operator) act(p *cluster.Picture, sh *cluster.ShardInfo) *Act {
+func (op *Operation) act(p *cluster.Picture, sh *cluster.ShardInfo) *Act {
 	step := op.Steps[op.at]
 	if sh.Leader == 0 {
 		op.waits = "the shard has no leader"
 		return nil
 	}
-	if op.waits = step.Hindrance(p, sh); op.waits != "" {
+	if op.waits = step.Blocker(p, sh); op.waits != "" {
 		return nil
 	}
 	return step.Act(sh)

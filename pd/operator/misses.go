@@ -26,7 +26,7 @@ type misses struct {
 func (m misses) pause() time.Duration { return min(firstPause<<min(m.row-1, 10), longestPause) }
 
 // updateMisses records the outcome of an operation.
-func (c *Controller) updateMisses(op *Operator, timedOut bool, now time.Time) {
+func (c *Controller) updateMisses(op *Operation, timedOut bool, now time.Time) {
 	if timedOut {
 		if to := target(op.Steps[op.at]); to != 0 {
 			m := c.misses[to]

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Operator changes one shard from one layout to another.
-type Operator struct {
+// Operation changes one shard from one layout to another.
+type Operation struct {
 	// Number is assigned at the start. Numbers grow within a term.
 	Number     uint64
 	Shard      ident.ShardID
@@ -36,7 +36,7 @@ type Operator struct {
 }
 
 // New plans an operation for a shard.
-func New(p *cluster.Picture, sh *cluster.ShardInfo, to Layout, by, why string) (*Operator, error) {
+func New(p *cluster.Picture, sh *cluster.ShardInfo, to Layout, by, why string) (*Operation, error) {
 	if sh.Blocked != "" {
 		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Blocked)
 	}
@@ -51,27 +51,27 @@ func New(p *cluster.Picture, sh *cluster.ShardInfo, to Layout, by, why string) (
 	if err != nil {
 		return nil, fmt.Errorf("shard %v from %v to %v: %w", sh.ID, from, to, err)
 	}
-	return &Operator{
+	return &Operation{
 		Shard: sh.ID, Generation: sh.Generation, By: by, Why: why,
 		From: from, To: to, Steps: steps, Bytes: sh.Bytes,
 	}, nil
 }
 
 // Moves reports whether data have to be copied.
-func (op *Operator) Moves() bool {
+func (op *Operation) Moves() bool {
 	return slices.ContainsFunc(op.Steps, func(s Step) bool { _, ok := s.(AddLearner); return ok })
 }
 
 // Wants reports whether a store is to be a member in the end.
-func (op *Operator) Wants(store ident.StoreID) bool { return op.To.Has(store) }
+func (op *Operation) Wants(store ident.StoreID) bool { return op.To.Has(store) }
 
 // Step is the step that is in progress, its number from 1, and why it waits.
-func (op *Operator) Step() (at int, step Step, waits string) {
+func (op *Operation) Step() (at int, step Step, waits string) {
 	return op.at + 1, op.Steps[min(op.at, len(op.Steps)-1)], op.waits
 }
 
 // Received returns the progress of the operation's snapshots.
-func (op *Operator) Received(sh *cluster.ShardInfo) (bytes uint64) {
+func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	for _, s := range op.Steps {
 		add, ok := s.(AddLearner)
 		if !ok {
@@ -89,7 +89,7 @@ func (op *Operator) Received(sh *cluster.ShardInfo) (bytes uint64) {
 }
 
 // Book adds the operation's effect to the ledger.
-func (op *Operator) Book(s *placement.Scene, sh *cluster.ShardInfo) {
+func (op *Operation) Book(s *placement.Scene, sh *cluster.ShardInfo) {
 	s.Operators++
 	for _, id := range slices.Concat(op.To.Voters, op.To.Learners) {
 		if sh.Peer(id) == nil {
@@ -113,7 +113,7 @@ func (op *Operator) Book(s *placement.Scene, sh *cluster.ShardInfo) {
 }
 
 // Transferee returns the final leader, zero if the leader does not change.
-func (op *Operator) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID) {
+func (op *Operation) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID) {
 	for _, step := range op.Steps {
 		if t, ok := step.(TransferLeader); ok && !t.Done(sh) {
 			transferee = t.To
@@ -123,7 +123,7 @@ func (op *Operator) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID)
 }
 
 // Fits reports whether the limits leave room for the operation.
-func (op *Operator) Fits(s *placement.Scene, sh *cluster.ShardInfo) bool {
+func (op *Operation) Fits(s *placement.Scene, sh *cluster.ShardInfo) bool {
 	limit := func(n int) int {
 		if op.Urgent {
 			return n

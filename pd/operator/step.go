@@ -16,8 +16,8 @@ type Step interface {
 	fmt.Stringer
 	// Done reports whether there is nothing left to do.
 	Done(sh *cluster.ShardInfo) bool
-	// Hindrance says why the step must wait; empty if it need not.
-	Hindrance(p *cluster.Picture, sh *cluster.ShardInfo) string
+	// Blocker says why the step must wait; empty if it need not.
+	Blocker(p *cluster.Picture, sh *cluster.ShardInfo) string
 	// Act is what to do now. Nil means wait.
 	Act(sh *cluster.ShardInfo) *Act
 	// Timeout is how long the step may last without progress.
@@ -64,8 +64,8 @@ func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 	return p != nil && (p.Votes() || p.Learns() && p.Live && p.CaughtUp)
 }
 
-// Hindrance waits for the store to connect.
-func (s AddLearner) Hindrance(p *cluster.Picture, _ *cluster.ShardInfo) string {
+// Blocker waits for the store to connect.
+func (s AddLearner) Blocker(p *cluster.Picture, _ *cluster.ShardInfo) string {
 	if store := p.Store(s.Store); store == nil || !store.Connected() {
 		return fmt.Sprintf("store %v is not connected", s.Store)
 	}
@@ -111,9 +111,9 @@ func (s Change) Done(sh *cluster.ShardInfo) bool {
 	return !sh.Joint
 }
 
-// Hindrance counts the live voters of both configurations again, because the plan may have
+// Blocker counts the live voters of both configurations again, because the plan may have
 // become unsafe.
-func (s Change) Hindrance(_ *cluster.Picture, sh *cluster.ShardInfo) string {
+func (s Change) Blocker(_ *cluster.Picture, sh *cluster.ShardInfo) string {
 	for _, id := range s.Promote {
 		switch p := sh.Peer(id); {
 		case p == nil:
@@ -192,8 +192,8 @@ func (s TransferLeader) Done(sh *cluster.ShardInfo) bool {
 	return sh.Leader.Store() == s.To
 }
 
-// Hindrance implements Step.
-func (s TransferLeader) Hindrance(_ *cluster.Picture, sh *cluster.ShardInfo) string {
+// Blocker implements Step.
+func (s TransferLeader) Blocker(_ *cluster.Picture, sh *cluster.ShardInfo) string {
 	switch p := sh.Peer(s.To); {
 	case p == nil || !p.Votes():
 		return fmt.Sprintf("store %v has no voter", s.To)

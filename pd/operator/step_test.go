@@ -55,7 +55,7 @@ func TestQuorumIsRecheckedBeforeAChangeIsSent(t *testing.T) {
 		{"1 2 3*", nil, Change{Promote: []ident.StoreID{4}}, "is not a member yet"},
 		{"1 2 3*", nil, Change{Remove: []ident.StoreID{3}}, "is to be removed but still leads"},
 	} {
-		got := c.step.Hindrance(stores(5), shardOf(c.shard, c.dead...))
+		got := c.step.Blocker(stores(5), shardOf(c.shard, c.dead...))
 		if got == "" != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%v on %s without %v: %q, want %q", c.step, c.shard, c.dead, got, c.want)
 		}
@@ -65,7 +65,7 @@ func TestQuorumIsRecheckedBeforeAChangeIsSent(t *testing.T) {
 func TestANewReplicaIsRecordedCreatedAndAdded(t *testing.T) {
 	sh, step := shardOf("1* 2 3"), AddLearner{4}
 	if act := step.Act(sh); act == nil || act.Host != 4 || act.Order != nil {
-		t.Fatalf("first of all it is promised, not %+v", act)
+		t.Fatalf("first of all it is recorded, not %+v", act)
 	}
 	sh.Hosts = append(sh.Hosts, 4)
 	if act := step.Act(sh); act != nil {
@@ -96,7 +96,7 @@ func TestAnUndoneStepIsRepeated(t *testing.T) {
 	if err := c.Take(op, p.At); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Take(&Operator{Shard: 7}, p.At); err == nil {
+	if err := c.Take(&Operation{Shard: 7}, p.At); err == nil {
 		t.Error("two operators for one shard")
 	}
 	step := func(layout string) string {

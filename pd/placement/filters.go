@@ -173,9 +173,9 @@ var incomingFilter = filter{
 
 var isolationFilter = filter{
 	"isolation",
-	func(s *Scene, q *Question, at int) bool { return s.topology.clash(at, q.Kept, s.Picture) != 0 },
+	func(s *Scene, q *Question, at int) bool { return s.topology.clash(at, q.Staying, s.Picture) != 0 },
 	func(s *Scene, q *Question, at int) string {
-		other := s.topology.clash(at, q.Kept, s.Picture)
+		other := s.topology.clash(at, q.Staying, s.Picture)
 		value := s.Stores[at].Labels[s.Rules.Isolation]
 		if value == "" {
 			return fmt.Sprintf("neither it nor store %v, which has a replica, has a label %s, and none may be shared", other, s.Rules.Isolation)

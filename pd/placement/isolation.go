@@ -64,8 +64,8 @@ func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }
 
-// crowd sums a store's nearness to others.
-func (t *topology) crowd(at int, others []ident.StoreID, p *cluster.Picture) float64 {
+// proximity sums a store's nearness to others.
+func (t *topology) proximity(at int, others []ident.StoreID, p *cluster.Picture) float64 {
 	if !t.labelled {
 		return 0
 	}

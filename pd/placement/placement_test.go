@@ -51,7 +51,7 @@ func TestEachFilterRejectsWithAReason(t *testing.T) {
 		picture := fiveStores()
 		s := NewScene(cluster.NewPicture(picture), Rules{}.WithDefaults())
 		c.spoil(s, &s.Stores[1])
-		q := &Question{Shard: &s.Shards[0], Kept: []ident.StoreID{1}}
+		q := &Question{Shard: &s.Shards[0], Staying: []ident.StoreID{1}}
 		v := s.HostVerdict(q, 1)
 		if v.Filter != c.filter || !strings.Contains(v.Why, c.why) {
 			t.Errorf("want %q by %q, got %q by %q", c.why, c.filter, v.Why, v.Filter)
@@ -74,12 +74,12 @@ func TestUrgentPlacementsMayUseTheWholeLimit(t *testing.T) {
 
 func TestTheBestHostIsMostIsolatedAndLeastLoaded(t *testing.T) {
 	s := NewScene(cluster.NewPicture(fiveStores()), Rules{}.WithDefaults())
-	q := &Question{Shard: &s.Shards[0], Kept: []ident.StoreID{1}}
+	q := &Question{Shard: &s.Shards[0], Staying: []ident.StoreID{1}}
 	s.Accounts[2].Replicas, s.Accounts[4].Replicas = 2, 1
 	if on, _ := s.Host(q); on != 4 {
 		t.Errorf("chose store %v, not 4, the lightest in another zone", on)
 	}
-	q.Kept, s.Shards[0].Hosts = []ident.StoreID{1, 4}, []ident.StoreID{1, 4}
+	q.Staying, s.Shards[0].Hosts = []ident.StoreID{1, 4}, []ident.StoreID{1, 4}
 	if on, _ := s.Host(q); on != 5 {
 		t.Errorf("beside zones a and b chose store %v, not 5", on)
 	}

@@ -35,8 +35,8 @@ func (s *Scene) Wanted() int { return s.wanted }
 // Question asks which store should take a replica, or lead.
 type Question struct {
 	Shard *cluster.ShardInfo
-	// Kept are the stores whose replicas stay. The new one is isolated from them.
-	Kept []ident.StoreID
+	// Staying are the stores whose replicas stay. The new one is isolated from them.
+	Staying []ident.StoreID
 	// Urgent: it restores redundancy, or an administrator waits for it. Half of every limit is
 	// reserved for urgent work.
 	Urgent bool
@@ -65,17 +65,17 @@ func (s *Scene) passes(chain []filter, q *Question, at int) bool {
 // Host chooses the store for a replica: of those that pass the filters the best isolated, then
 // the least loaded. False if there is none.
 func (s *Scene) Host(q *Question) (ident.StoreID, bool) {
-	best, bestCrowd, bestLoad := -1, 0.0, 0.0
+	best, bestProximity, bestLoad := -1, 0.0, 0.0
 	for at := range s.Stores {
 		if !s.Admits(q, at) {
 			continue
 		}
-		crowd := s.Crowd(at, q.Kept)
-		if best >= 0 && crowd > bestCrowd {
+		proximity := s.Proximity(at, q.Staying)
+		if best >= 0 && proximity > bestProximity {
 			continue
 		}
-		if load := s.Load(s.Picture, at); best < 0 || crowd < bestCrowd || load < bestLoad {
-			best, bestCrowd, bestLoad = at, crowd, load
+		if load := s.Load(s.Picture, at); best < 0 || proximity < bestProximity || load < bestLoad {
+			best, bestProximity, bestLoad = at, proximity, load
 		}
 	}
 	if best < 0 {
@@ -84,10 +84,10 @@ func (s *Scene) Host(q *Question) (ident.StoreID, bool) {
 	return s.Stores[best].ID, true
 }
 
-// Crowd is how near a store stands to others: zero if it shares no label with
+// Proximity is how near a store stands to others: zero if it shares no label with
 // any of them.
-func (s *Scene) Crowd(at int, others []ident.StoreID) float64 {
-	return s.topology.crowd(at, others, s.Picture)
+func (s *Scene) Proximity(at int, others []ident.StoreID) float64 {
+	return s.topology.proximity(at, others, s.Picture)
 }
 
 // Labelled reports whether any store has a placement label.

@@ -87,7 +87,7 @@ func planRequests(ps *pass) {
 func (ps *pass) grant(i int, w AdminRequest) {
 	sh := &ps.Shards[i]
 	at := ps.Place(w.To)
-	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, w.From, nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, w.From, nil), Urgent: true}
 	switch {
 	case w.To != 0 && at < 0:
 		ps.say("there is no store %v", w.To)

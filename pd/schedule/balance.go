@@ -133,8 +133,8 @@ func (ps *pass) pick(from, to int, limit float64) int {
 		if ps.Burden(sh) > limit || best >= 0 && (off > bestOff || off == bestOff && (led || !bestLed)) {
 			continue
 		}
-		q := placement.Question{Shard: sh, Kept: otherVoters(sh, leaver, buffer[:0])}
-		if ps.movable(int(i)) && ps.Admits(&q, to) && ps.Crowd(to, q.Kept) <= ps.Crowd(from, q.Kept) && ps.canSend(sh) {
+		q := placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, buffer[:0])}
+		if ps.movable(int(i)) && ps.Admits(&q, to) && ps.Proximity(to, q.Staying) <= ps.Proximity(from, q.Staying) && ps.canSend(sh) {
 			best, bestOff, bestLed = int(i), off, led
 		}
 	}
@@ -186,7 +186,7 @@ func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 		if from < 0 {
 			continue
 		}
-		q := &placement.Question{Shard: sh, Kept: otherVoters(sh, sh.Peers[j].Store(), nil)}
+		q := &placement.Question{Shard: sh, Staying: otherVoters(sh, sh.Peers[j].Store(), nil)}
 		ps.say("off store %v, which carries %s", sh.Peers[j].Store(), ps.carried(from))
 		ps.show(func() []placement.Verdict { return ps.HostVerdicts(q) })
 		for _, to := range targets {

@@ -46,7 +46,7 @@ func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 		ps.add(i, ps.leaderAway(sh, layout.Without(leaver), leaver), true, "store %v is being drained", leaver)
 		return
 	}
-	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, leaver, nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, nil), Urgent: true}
 	on, ok := ps.newcomer(q)
 	if !ok {
 		ps.say("no store can take the place of store %v, which is being drained", leaver)

@@ -16,7 +16,7 @@ const maxForecast = 10_000
 // Forecast simulates the schedulers as if each operation, running ones first, finished at
 // once. It returns the operations, the resulting loads, and whether it was cut off. It needs
 // no controller.
-func Forecast(in Input, running []*operator.Operator) (ops []*operator.Operator, after []placement.Account, cut bool) {
+func Forecast(in Input, running []*operator.Operation) (ops []*operator.Operation, after []placement.Account, cut bool) {
 	picture := *in.Picture
 	picture.Stores, picture.Shards = slices.Clone(picture.Stores), slices.Clone(picture.Shards)
 	for _, op := range running {
@@ -43,7 +43,7 @@ func Forecast(in Input, running []*operator.Operator) (ops []*operator.Operator,
 func Accounts(in Input) []placement.Account { return placement.NewScene(in.Picture, in.Rules).Accounts }
 
 // carryOut applies an operation to the picture.
-func carryOut(p *cluster.Picture, op *operator.Operator) {
+func carryOut(p *cluster.Picture, op *operator.Operation) {
 	sh := p.Shard(op.Shard)
 	var peers []cluster.PeerInfo
 	var hosts []ident.StoreID

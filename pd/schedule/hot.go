@@ -109,13 +109,13 @@ func (ps *pass) coolByReplica(from int, limit float64) {
 
 func (ps *pass) coolest(sh *cluster.ShardInfo, from int, limit float64) int {
 	var buffer [8]ident.StoreID
-	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
+	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
 	best := -1
 	for at := range ps.Stores {
 		if best >= 0 && ps.Accounts[at].Heat >= ps.Accounts[best].Heat {
 			continue
 		}
-		if ps.Accounts[at].Heat+sh.Heat() <= limit && ps.cools(sh, from, at) && ps.Admits(q, at) && ps.Crowd(at, q.Kept) <= ps.Crowd(from, q.Kept) {
+		if ps.Accounts[at].Heat+sh.Heat() <= limit && ps.cools(sh, from, at) && ps.Admits(q, at) && ps.Proximity(at, q.Staying) <= ps.Proximity(from, q.Staying) {
 			best = at
 		}
 	}

@@ -329,7 +329,7 @@ func (m *model) check(p *cluster.Picture, act *operator.Act) {
 		case peer != nil:
 			m.fault("shard %v: %v becomes a learner, and the store has a member", sh.ID, ident.PeerID(c.Peer))
 		case !slices.Contains(sh.Hosts, ident.PeerID(c.Peer).Store()):
-			m.fault("shard %v: %v becomes a learner before it is promised", sh.ID, ident.PeerID(c.Peer))
+			m.fault("shard %v: %v becomes a learner before it is recorded", sh.ID, ident.PeerID(c.Peer))
 		}
 	}
 	if next := voteCount(voters, alive); !old || !next {

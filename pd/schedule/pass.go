@@ -51,7 +51,7 @@ type Input struct {
 
 // Pass looks at all shards once and returns what should be done, the most
 // important first. It plans nothing before the stores have reported.
-func Pass(in Input) []*operator.Operator {
+func Pass(in Input) []*operator.Operation {
 	if !in.Picture.Settled {
 		return nil
 	}
@@ -73,7 +73,7 @@ type pass struct {
 	wishes     []AdminRequest
 	// busy shards, by index, have an operation or were given one in this pass.
 	busy    []bool
-	planned []*operator.Operator
+	planned []*operator.Operation
 	// note records decisions for an explanation; nil in a normal pass.
 	note *Note
 	// probes is the current scheduler's remaining search budget. It bounds the cost of passes that

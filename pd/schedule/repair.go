@@ -19,7 +19,7 @@ func planRepair(ps *pass) {
 	isolation := ps.Labelled()
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
-		if ps.healthy(sh) && (!isolation || !ps.crowded(sh)) {
+		if ps.healthy(sh) && (!isolation || !ps.sharesDomain(sh)) {
 			continue
 		}
 		all, live := sh.Voters()
@@ -41,7 +41,7 @@ func planRepair(ps *pass) {
 }
 
 func explainRepair(ps *pass, sh *cluster.ShardInfo) {
-	if ps.healthy(sh) && !ps.crowded(sh) {
+	if ps.healthy(sh) && !ps.sharesDomain(sh) {
 		ps.say("nothing to repair: %d of %d voters, all live and as far apart as their labels allow", len(sh.Peers), ps.Wanted())
 		return
 	}
@@ -119,7 +119,7 @@ func (ps *pass) worstLost(sh *cluster.ShardInfo) (worst *cluster.PeerInfo) {
 // replaceLost has another store take the lost one's place.
 func (ps *pass) replaceLost(i int, layout operator.Layout, lost *cluster.PeerInfo) {
 	sh := &ps.Shards[i]
-	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, lost.Store(), nil), Urgent: true}
+	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, lost.Store(), nil), Urgent: true}
 	on, ok := ps.newcomer(q)
 	if waits := ps.waitsFor(sh, q); !ok && waits != 0 {
 		ps.add(i, layout.Without(lost.Store()), true, "the replica on store %v is lost, and must be removed before store %v can rejoin", lost.Store(), waits)
@@ -143,7 +143,7 @@ func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.Sto
 		}
 		free := *sh
 		free.Hosts = nil
-		if ps.Admits(&placement.Question{Shard: &free, Kept: q.Kept, Urgent: true}, at) {
+		if ps.Admits(&placement.Question{Shard: &free, Staying: q.Staying, Urgent: true}, at) {
 			return host
 		}
 	}
@@ -174,7 +174,7 @@ func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 	for i := range q.Shard.Peers {
 		p := &q.Shard.Peers[i]
 		at := ps.Place(p.Store())
-		if !p.Learns() || !p.Live || at < 0 || slices.Contains(q.Kept, p.Store()) {
+		if !p.Learns() || !p.Live || at < 0 || slices.Contains(q.Staying, p.Store()) {
 			continue
 		}
 		if ps.mayStay(at, q) && (found == 0 || p.CaughtUp) {
@@ -187,14 +187,14 @@ func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 // mayStay reports whether a learner's store is fit for a voter.
 func (ps *pass) mayStay(at int, q *placement.Question) bool {
 	store := &ps.Stores[at]
-	return store.Connected() && !store.Draining && store.Weight > 0 && !ps.Accounts[at].Shunned && !ps.Clashes(at, q.Kept)
+	return store.Connected() && !store.Draining && store.Weight > 0 && !ps.Accounts[at].Shunned && !ps.Clashes(at, q.Staying)
 }
 
 // grow adds missing voters. It stops at an even number only if that is the target: two voters
 // tolerate no more failures than one.
 func (ps *pass) grow(i int, layout operator.Layout) {
 	sh := &ps.Shards[i]
-	q := &placement.Question{Shard: sh, Kept: slices.Clone(layout.Voters), Urgent: true}
+	q := &placement.Question{Shard: sh, Staying: slices.Clone(layout.Voters), Urgent: true}
 	next := layout
 	for len(next.Voters) < ps.Wanted() {
 		on, ok := ps.newcomerBeside(q)
@@ -202,10 +202,10 @@ func (ps *pass) grow(i int, layout operator.Layout) {
 			break
 		}
 		next = next.With(on)
-		q.Kept = append(q.Kept, on)
+		q.Staying = append(q.Staying, on)
 	}
 	if n := len(next.Voters); n < ps.Wanted() && n%2 == 0 && n > len(layout.Voters) {
-		next = next.Without(q.Kept[len(q.Kept)-1])
+		next = next.Without(q.Staying[len(q.Staying)-1])
 	}
 	if len(next.Voters) == len(layout.Voters) {
 		ps.say("%d of %d voters, and no store can take another", len(layout.Voters), ps.Wanted())
@@ -220,8 +220,8 @@ func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 		return learner, true
 	}
 	chosen := *q.Shard
-	chosen.Hosts = slices.Concat(q.Shard.Hosts, q.Kept)
-	beside := &placement.Question{Shard: &chosen, Kept: q.Kept, Urgent: q.Urgent}
+	chosen.Hosts = slices.Concat(q.Shard.Hosts, q.Staying)
+	beside := &placement.Question{Shard: &chosen, Staying: q.Staying, Urgent: q.Urgent}
 	return ps.host(beside)
 }
 
@@ -229,17 +229,17 @@ func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 // most loaded store.
 func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	var worst *cluster.PeerInfo
-	var worstCrowd, worstLoad float64
+	var worstProximity, worstLoad float64
 	for i := range sh.Peers {
 		p := &sh.Peers[i]
 		at := ps.Place(p.Store())
 		if !p.Votes() || at < 0 {
 			continue
 		}
-		crowd, load := ps.Crowd(at, otherVoters(sh, p.Store(), nil)), ps.Load(ps.Picture, at)
+		proximity, load := ps.Proximity(at, otherVoters(sh, p.Store(), nil)), ps.Load(ps.Picture, at)
 		if worst == nil || worst.Live && !p.Live ||
-			worst.Live == p.Live && (crowd > worstCrowd || crowd == worstCrowd && load > worstLoad) {
-			worst, worstCrowd, worstLoad = p, crowd, load
+			worst.Live == p.Live && (proximity > worstProximity || proximity == worstProximity && load > worstLoad) {
+			worst, worstProximity, worstLoad = p, proximity, load
 		}
 	}
 	return worst.Store()
@@ -264,8 +264,8 @@ func (ps *pass) resolveLearner(i int, layout operator.Layout) {
 	if at >= 0 && p.Live && p.CaughtUp {
 		for _, v := range layout.Voters {
 			from := ps.Place(v)
-			q := &placement.Question{Shard: sh, Kept: otherVoters(sh, v, nil), Urgent: true}
-			if from < 0 || !ps.mayStay(at, q) || ps.Crowd(at, q.Kept) > ps.Crowd(from, q.Kept) {
+			q := &placement.Question{Shard: sh, Staying: otherVoters(sh, v, nil), Urgent: true}
+			if from < 0 || !ps.mayStay(at, q) || ps.Proximity(at, q.Staying) > ps.Proximity(from, q.Staying) {
 				continue
 			}
 			if ps.Load(ps.Picture, from) > ps.Load(ps.Picture, at) {
@@ -282,9 +282,9 @@ func (ps *pass) resolveLearner(i int, layout operator.Layout) {
 func questionFor(sh *cluster.ShardInfo, lost *cluster.PeerInfo) *placement.Question {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	if lost != nil {
-		q.Kept = otherVoters(sh, lost.Store(), nil)
+		q.Staying = otherVoters(sh, lost.Store(), nil)
 	} else {
-		q.Kept = otherVoters(sh, 0, nil)
+		q.Staying = otherVoters(sh, 0, nil)
 	}
 	return q
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// crowded reports whether two replicas of a shard share the widest failure domain.
-func (ps *pass) crowded(sh *cluster.ShardInfo) bool {
-	_, crowd := ps.mostCrowded(sh)
-	return crowd > 0
+// sharesDomain reports whether two replicas of a shard share the widest failure domain.
+func (ps *pass) sharesDomain(sh *cluster.ShardInfo) bool {
+	_, proximity := ps.leastIsolated(sh)
+	return proximity > 0
 }
 
-// mostCrowded returns the least isolated voter.
-func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
+// leastIsolated returns the least isolated voter.
+func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
 	if !ps.Labelled() {
 		return 0, 0
 	}
@@ -25,10 +25,10 @@ func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most floa
 		if !p.Votes() || at < 0 {
 			continue
 		}
-		crowd := ps.Crowd(at, otherVoters(sh, p.Store(), buffer[:0]))
+		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
 		// Ties prefer a follower.
-		if crowd > most || crowd == most && crowd > 0 && who == sh.Leader.Store() {
-			who, most = p.Store(), crowd
+		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
+			who, most = p.Store(), proximity
 		}
 	}
 	return who, most
@@ -37,14 +37,14 @@ func (ps *pass) mostCrowded(sh *cluster.ShardInfo) (who ident.StoreID, most floa
 // spread moves a replica to a strictly better isolated store, so moves do not oscillate.
 func (ps *pass) spread(i int, layout operator.Layout) {
 	sh := &ps.Shards[i]
-	who, crowd := ps.mostCrowded(sh)
-	if crowd == 0 {
+	who, proximity := ps.leastIsolated(sh)
+	if proximity == 0 {
 		return
 	}
-	q := &placement.Question{Shard: sh, Kept: otherVoters(sh, who, nil)}
+	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, who, nil)}
 	ps.say("the replica on store %v shares a failure domain with another", who)
 	on, ok := ps.host(q)
-	if !ok || ps.Crowd(ps.Place(on), q.Kept) >= crowd {
+	if !ok || ps.Proximity(ps.Place(on), q.Staying) >= proximity {
 		ps.say("no store offers better isolation")
 		return
 	}

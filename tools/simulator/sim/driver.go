@@ -32,7 +32,7 @@ const readEvery = 20
 // read loads all records from etcd.
 func (d *driver) read() {
 	for _, r := range d.pd.registry {
-		d.view.PromiseStore(proto.CloneOf(r.Store), r.version)
+		d.view.ApplyStore(proto.CloneOf(r.Store), r.version)
 	}
 	d.view.SetLevel(d.pd.world.releases.level)
 	d.known = d.known[:0]
@@ -45,7 +45,7 @@ func (d *driver) read() {
 func (d *driver) remember(s shardRecord) {
 	i := int(s.Id) - 1
 	d.known = append(d.known[:i], append([]shardRecord{s}, d.known[min(i+1, len(d.known)):]...)...)
-	d.view.PromiseShard(proto.CloneOf(s.Shard), d.pd.world.wallTime())
+	d.view.ApplyShard(proto.CloneOf(s.Shard), d.pd.world.wallTime())
 }
 
 func (d *driver) leads() bool { return d == d.pd.newest() && !d.dead }

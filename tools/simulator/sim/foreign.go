@@ -52,9 +52,9 @@ func (p *pd) startForeign() {
 	empty := w.odds(0.5)
 	if !empty {
 		for _, r := range p.registry {
-			f.view.PromiseStore(proto.CloneOf(r.Store), r.version)
+			f.view.ApplyStore(proto.CloneOf(r.Store), r.version)
 		}
-		f.view.PromiseFounded()
+		f.view.SetBootstrapped()
 	}
 	p.foreign = f
 	w.tracef("a foreign placement driver starts: empty %v, older %v, share %v", empty, f.older, f.share)

@@ -122,7 +122,7 @@ func (p *pd) register(n *node) {
 	}, p.versions}
 	p.registry = append(slices.DeleteFunc(p.registry, func(r registered) bool { return r.Id == uint64(n.id) }), r)
 	if len(p.drivers) > 0 && !p.newest().dead {
-		p.newest().view.PromiseStore(proto.CloneOf(r.Store), r.version)
+		p.newest().view.ApplyStore(proto.CloneOf(r.Store), r.version)
 	}
 }
 
@@ -135,7 +135,7 @@ func (p *pd) lead() {
 	d.view.SetTiming(driverTiming)
 	w.releases.install(d)
 	d.read()
-	d.view.PromiseFounded()
+	d.view.SetBootstrapped()
 	p.drivers = append(p.drivers, d)
 	w.mark('D', p.terms)
 	w.tracef("placement driver %d leads", d.number)

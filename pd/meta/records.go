@@ -32,15 +32,15 @@ type Shard struct {
 	Revision int64
 }
 
-// Promises is everything that etcd holds, as of one revision.
-type Promises struct {
+// Records is everything that etcd holds, as of one revision.
+type Records struct {
 	Stores   []Store
 	Shards   []Shard
 	Founding *Founding // nil until the first formation has been planned
 }
 
 // StoresByRevision lists the stores in the order in which they last changed.
-func (p Promises) StoresByRevision() []Store {
+func (p Records) StoresByRevision() []Store {
 	return slices.SortedFunc(slices.Values(p.Stores), func(a, b Store) int { return cmp.Compare(a.Revision, b.Revision) })
 }
 
@@ -59,37 +59,37 @@ func ReadCluster(ctx context.Context, etcd clientv3.KV) (Cluster, bool, error) {
 }
 
 // Read returns all records.
-func (t *Term) Read(ctx context.Context) (Promises, error) {
+func (t *Term) Read(ctx context.Context) (Records, error) {
 	stores, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {
-		return Promises{}, err
+		return Records{}, err
 	}
 	// The other reads are as of the same revision. If an external etcd compacts it
 	// away meanwhile, they fail and the next term reads again.
 	revision := stores.Header.Revision
 	shards, err := t.readPrefix(ctx, shardPrefix, revision)
 	if err != nil {
-		return Promises{}, err
+		return Records{}, err
 	}
 	founding, err := t.etcd.Get(ctx, foundingKey, clientv3.WithRev(revision))
 	if err != nil {
-		return Promises{}, fmt.Errorf("read the bootstrap plan from etcd: %w", err)
+		return Records{}, fmt.Errorf("read the bootstrap plan from etcd: %w", err)
 	}
-	return promises(stores.Kvs, shards.Kvs, founding.Kvs)
+	return decodeRecords(stores.Kvs, shards.Kvs, founding.Kvs)
 }
 
-func promises(stores, shards, founding []*mvccpb.KeyValue) (p Promises, err error) {
+func decodeRecords(stores, shards, founding []*mvccpb.KeyValue) (p Records, err error) {
 	for _, kv := range stores {
 		s, err := decodeStore(kv)
 		if err != nil {
-			return Promises{}, err
+			return Records{}, err
 		}
 		p.Stores = append(p.Stores, s)
 	}
 	for _, kv := range shards {
 		s := Shard{&metapb.Shard{}, kv.ModRevision}
 		if err := decode(kv.Key, kv.Value, s.Shard); err != nil {
-			return Promises{}, err
+			return Records{}, err
 		}
 		p.Shards = append(p.Shards, s)
 	}

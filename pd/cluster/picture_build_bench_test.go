@@ -51,7 +51,7 @@ func bigView(b *testing.B, now time.Time) (*View, []Session) {
 	const stores, shards = 1000, 10_000
 	reports := make([][]*pdpb.ReplicaReport, stores+1)
 	for i := 1; i <= stores; i++ {
-		v.PromiseStore(&metapb.Store{
+		v.ApplyStore(&metapb.Store{
 			Id: uint64(i), State: metapb.StoreState_STORE_STATE_UP, Boot: 1, Nonce: 10, DirectoryId: "d", Labels: map[string]string{"zone": "a"},
 		}, uint64(i))
 	}
@@ -63,7 +63,7 @@ func bigView(b *testing.B, now time.Time) (*View, []Session) {
 			record.Stores = append(record.Stores, uint64(on))
 			peers = append(peers, &metapb.Peer{Id: uint64(ident.NewPeerID(on, 1, uint64(i))), Store: uint64(on), Role: metapb.PeerRole_PEER_ROLE_VOTER})
 		}
-		v.PromiseShard(record, now)
+		v.ApplyShard(record, now)
 		for _, p := range peers {
 			reports[p.Store] = append(reports[p.Store], &pdpb.ReplicaReport{
 				Shard: uint64(i), Peer: p.Id, State: pdpb.ReplicaState_REPLICA_STATE_RUNNING, Epoch: &metapb.Epoch{Generation: 1, Version: 1},
@@ -71,7 +71,7 @@ func bigView(b *testing.B, now time.Time) (*View, []Session) {
 			})
 		}
 	}
-	v.PromiseFounded()
+	v.SetBootstrapped()
 	sessions := make([]Session, stores+1)
 	for i := 1; i <= stores; i++ {
 		session, err := v.Connect(&pdpb.RegisterRequest{Cluster: 0xc1, Store: uint64(i), DirectoryId: "d", Boot: 1, Nonce: 10})

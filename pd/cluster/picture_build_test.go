@@ -109,7 +109,7 @@ func TestAPictureOmitsASilentLeader(t *testing.T) {
 func TestNothingIsPlannedAfterEtcdLosesData(t *testing.T) {
 	w := painted(t)
 	r := running(2, 2, 2, 9)
-	r.Epoch.Generation = 2 // only generation 1 was promised
+	r.Epoch.Generation = 2 // only generation 1 was recorded
 	w.report(2, false, r)
 	if p := w.Picture(w.now); p.Settled || p.Obstacle == "" || p.Shard(2).Blocked == "" {
 		t.Errorf("settled %v, %q", p.Settled, p.Obstacle)
@@ -122,12 +122,12 @@ func TestANewTermWaitsForAllReportsOrATimeout(t *testing.T) {
 	w.form()
 	young := New(0xc1, w.settings, 10, w.now)
 	for i := 1; i <= 3; i++ {
-		young.PromiseStore(w.stores[ident.StoreID(i)].record, uint64(i))
+		young.ApplyStore(w.stores[ident.StoreID(i)].record, uint64(i))
 	}
 	for _, sh := range w.sortedShards() {
-		young.PromiseShard(sh.record, w.now)
+		young.ApplyShard(sh.record, w.now)
 	}
-	young.PromiseFounded()
+	young.SetBootstrapped()
 	if p := young.Picture(w.now); p.Settled || p.Shard(1).Blocked == "" {
 		t.Errorf("settled at once: %+v", p)
 	}
@@ -151,7 +151,7 @@ func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 	weight := 0.0
 	record.Weight = &weight
 	record.State = metapb.StoreState_STORE_STATE_DRAINING
-	w.PromiseStore(record, 100)
+	w.ApplyStore(record, 100)
 	s := w.Picture(w.now).Store(1)
 	if len(s.Labels) != 2 || s.Labels["zone"] != "b" || s.Labels["host"] != "h" || s.Weight != 0 || !s.Draining {
 		t.Errorf("store 1 is %+v", s)
@@ -303,7 +303,7 @@ func TestARemovedStoreCannotReport(t *testing.T) {
 	w := newWorld(t)
 	record := proto.CloneOf(w.stores[3].record)
 	record.State = metapb.StoreState_STORE_STATE_REMOVED
-	w.PromiseStore(record, 100)
+	w.ApplyStore(record, 100)
 	if err := w.Hear(w.sessions[3], &pdpb.StoreReport{Full: true}, w.now); err == nil {
 		t.Error("its stream was heard")
 	}
@@ -325,7 +325,7 @@ func TestPlacementInstructionsAreSent(t *testing.T) {
 	w.wants(w.orders(2), "")
 	next := proto.CloneOf(w.shards[1].record)
 	next.Generation = 2
-	w.PromiseShard(next, w.now)
+	w.ApplyShard(next, w.now)
 	for _, o := range w.Orders(w.sessions[1]) {
 		if o.GetRaiseFence() != nil {
 			t.Error("ordered what was planned for another generation")
