@@ -182,6 +182,12 @@ const (
 	Reason_REASON_SESSION_EXPIRED Reason = 35
 	// A disk error or a broken invariant.
 	Reason_REASON_FAULT Reason = 64
+	// The credentials are missing, wrong or no longer valid.
+	Reason_REASON_UNAUTHENTICATED Reason = 85
+	// The user lacks a right that the request needs.
+	Reason_REASON_PERMISSION_DENIED Reason = 86
+	// The user or the cluster has reached its quota of keys.
+	Reason_REASON_QUOTA_EXCEEDED Reason = 87
 )
 
 // Enum value maps for Reason.
@@ -211,32 +217,38 @@ var (
 		34: "REASON_CONNECTION_LOST",
 		35: "REASON_SESSION_EXPIRED",
 		64: "REASON_FAULT",
+		85: "REASON_UNAUTHENTICATED",
+		86: "REASON_PERMISSION_DENIED",
+		87: "REASON_QUOTA_EXCEEDED",
 	}
 	Reason_value = map[string]int32{
-		"REASON_UNSPECIFIED":      0,
-		"REASON_NOT_LEADER":       1,
-		"REASON_EPOCH_STALE":      2,
-		"REASON_BUSY":             3,
-		"REASON_NO_SHARD":         4,
-		"REASON_TOO_LARGE":        5,
-		"REASON_CROSS_SHARD":      6,
-		"REASON_WRONG_CLUSTER":    7,
-		"REASON_INVALID_ARGUMENT": 8,
-		"REASON_NOT_AN_INTEGER":   9,
-		"REASON_NO_QUORUM":        10,
-		"REASON_NOT_READY":        11,
-		"REASON_SHUTTING_DOWN":    12,
-		"REASON_DEADLINE":         13,
-		"REASON_UNIMPLEMENTED":    14,
-		"REASON_NOT_A_NUMBER":     15,
-		"REASON_OVERFLOW":         16,
-		"REASON_CLOCK_SKEW":       17,
-		"REASON_TOO_STALE":        18,
-		"REASON_LEADERSHIP_LOST":  32,
-		"REASON_DEADLINE_PASSED":  33,
-		"REASON_CONNECTION_LOST":  34,
-		"REASON_SESSION_EXPIRED":  35,
-		"REASON_FAULT":            64,
+		"REASON_UNSPECIFIED":       0,
+		"REASON_NOT_LEADER":        1,
+		"REASON_EPOCH_STALE":       2,
+		"REASON_BUSY":              3,
+		"REASON_NO_SHARD":          4,
+		"REASON_TOO_LARGE":         5,
+		"REASON_CROSS_SHARD":       6,
+		"REASON_WRONG_CLUSTER":     7,
+		"REASON_INVALID_ARGUMENT":  8,
+		"REASON_NOT_AN_INTEGER":    9,
+		"REASON_NO_QUORUM":         10,
+		"REASON_NOT_READY":         11,
+		"REASON_SHUTTING_DOWN":     12,
+		"REASON_DEADLINE":          13,
+		"REASON_UNIMPLEMENTED":     14,
+		"REASON_NOT_A_NUMBER":      15,
+		"REASON_OVERFLOW":          16,
+		"REASON_CLOCK_SKEW":        17,
+		"REASON_TOO_STALE":         18,
+		"REASON_LEADERSHIP_LOST":   32,
+		"REASON_DEADLINE_PASSED":   33,
+		"REASON_CONNECTION_LOST":   34,
+		"REASON_SESSION_EXPIRED":   35,
+		"REASON_FAULT":             64,
+		"REASON_UNAUTHENTICATED":   85,
+		"REASON_PERMISSION_DENIED": 86,
+		"REASON_QUOTA_EXCEEDED":    87,
 	}
 )
 
@@ -4465,7 +4477,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
 	"\fKIND_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
-	"KIND_FAULT\x10\x03*\xc7\x04\n" +
+	"KIND_FAULT\x10\x03*\x9c\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11REASON_NOT_LEADER\x10\x01\x12\x16\n" +
@@ -4491,7 +4503,10 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x16REASON_DEADLINE_PASSED\x10!\x12\x1a\n" +
 	"\x16REASON_CONNECTION_LOST\x10\"\x12\x1a\n" +
 	"\x16REASON_SESSION_EXPIRED\x10#\x12\x10\n" +
-	"\fREASON_FAULT\x10@2\xcd\a\n" +
+	"\fREASON_FAULT\x10@\x12\x1a\n" +
+	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
+	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xcd\a\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +

@@ -81,7 +81,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_BUSY, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusTooManyRequests, "TRYAGAIN", RouterRetries,
-		"A queue of the router or store is full, RocksDB stalls writes, or a disk is almost full.",
+		"A queue of the router or store is full, RocksDB stalls writes, a disk is almost full, or a quota of requests or bytes per second is used up.",
 		"Reduce the load or add stores. The detail says when to retry.",
 	},
 	{
@@ -186,5 +186,20 @@ var table = []Row{
 		Reason_REASON_FAULT, Kind_KIND_FAULT, codes.Internal, http.StatusInternalServerError, "ERR", ReadsOnly,
 		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect. A read of a damaged block fails after three attempts, and the store keeps running.",
 		"Read the store's log, replace the disk if it is at fault; the other replicas serve meanwhile.",
+	},
+	{
+		Reason_REASON_UNAUTHENTICATED, Kind_KIND_REFUSED, codes.Unauthenticated, http.StatusUnauthorized, "NOAUTH", NoRetry,
+		"The cluster has users, and the credentials are missing, wrong or no longer valid.",
+		"Give a user and password, a token, or a client certificate that names a user.",
+	},
+	{
+		Reason_REASON_PERMISSION_DENIED, Kind_KIND_REFUSED, codes.PermissionDenied, http.StatusForbidden, "NOPERM", NoRetry,
+		"The user lacks a right that the request needs; the message names it.",
+		"Ask an administrator for the right, or limit a scan to a prefix that the user may read.",
+	},
+	{
+		Reason_REASON_QUOTA_EXCEEDED, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusInsufficientStorage, "OOM", NoRetry,
+		"The user or the cluster has reached its quota of keys.",
+		"Delete keys, or ask an administrator to raise the quota.",
 	},
 }

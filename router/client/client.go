@@ -15,7 +15,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Options configures a Client. The zero value selects the defaults.
@@ -30,6 +32,9 @@ type Options struct {
 	NoSession bool
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
+	// User and Password, or Token, authenticate the client; without them its certificate does.
+	// They travel in plain text unless Credentials encrypt the connections.
+	User, Password, Token string
 	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
 }
@@ -54,8 +59,13 @@ func (o Options) validate() error {
 	if o.Timeout < 0 || o.MaxInflight < 0 {
 		return errors.New("client: Timeout and MaxInflight must be positive")
 	}
+	if o.Token != "" && o.Password != "" {
+		return errors.New("client: give a Password or a Token, not both")
+	}
 	return nil
 }
+
+func (o Options) authorization() string { return dial.Header(o.User, o.Password, o.Token) }
 
 // Client is a connection to a cluster. It is safe for concurrent use; one per
 // process is enough.
@@ -70,7 +80,7 @@ type Client struct {
 const maxRouters = 32
 
 // Open connects to a comma-separated list of routers and returns once one responds. If ctx has
-// no deadline, it fails after Options.Timeout.
+// no deadline, it fails after Options.Timeout. A wrong password or token fails with UNAUTHENTICATED.
 func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -96,7 +106,7 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 		}
 		c.routers = append(c.routers, e)
 	}
-	if err := c.reach(ctx); err != nil {
+	if err := c.connect(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -116,13 +126,36 @@ func split(routers string) ([]string, error) {
 	return addrs, nil
 }
 
-// reach waits until one router answers.
-func (c *Client) reach(ctx context.Context) error {
+// connect reaches a router and tries the credentials, if there are any. Other failures are
+// left to the first call, which retries them.
+func (c *Client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
+	e, err := c.reach(ctx)
+	if err != nil || c.options.authorization() == "" {
+		return err
+	}
+	_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})
+	if d := kvpb.DetailOf(err); d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
+		return fromDetail(d)
+	}
+	return nil
+}
+
+// reach returns the first router that answers.
+func (c *Client) reach(ctx context.Context) (*endpoint, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	answers := make(chan error, len(c.routers))
+	var reached atomic.Pointer[endpoint]
 	for _, e := range c.routers {
-		go func() { answers <- e.ping(ctx) }()
+		go func() {
+			err := e.ping(ctx)
+			if err == nil {
+				reached.CompareAndSwap(nil, e)
+			}
+			answers <- err
+		}()
 	}
 	var errs []error
 	for range c.routers {
@@ -132,11 +165,11 @@ func (c *Client) reach(ctx context.Context) error {
 			for range len(c.routers) - len(errs) - 1 {
 				errs = append(errs, <-answers) // wait for the canceled pings
 			}
-			return nil
+			return reached.Load(), nil
 		}
 		errs = append(errs, err)
 	}
-	return fmt.Errorf("client: no router answers: %w", errors.Join(errs...))
+	return nil, fmt.Errorf("client: no router answers: %w", errors.Join(errs...))
 }
 
 // Close closes all connections. Calls in flight fail.

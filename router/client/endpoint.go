@@ -22,7 +22,8 @@ type endpoint struct {
 }
 
 func newEndpoint(addr string, o Options) (*endpoint, error) {
-	conn, err := grpc.NewClient("dns:///"+addr, callstream.DialOptions(o.Credentials)...)
+	options := append(callstream.DialOptions(o.Credentials), dial.Authorization(o.User, o.Password, o.Token))
+	conn, err := grpc.NewClient("dns:///"+addr, options...)
 	if err != nil {
 		return nil, err
 	}
