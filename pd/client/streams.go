@@ -122,13 +122,20 @@ func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive 
 // again if it cannot go on from there. The first table that has shards binds
 // the client to its cluster.
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
+	return c.WatchRoutesAndAccess(ctx, apply, nil)
+}
+
+// WatchRoutesAndAccess is WatchRoutes for a router. It calls enforce before apply, so a router
+// never has routes without their policy. The argument is a new policy, or nil about once per
+// second while the last one is current. A driver of an older release has the empty policy.
+func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
-		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen})
+		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil})
 		if err != nil {
 			return err
 		}
-		for {
+		for first := true; ; first = false {
 			update, err := stream.Recv()
 			if err != nil {
 				return err
@@ -140,6 +147,15 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 				c.Bind(ident.ClusterID(update.Cluster))
 			}
 			alive()
+			if enforce != nil {
+				if first && update.Access == nil {
+					update.Access = &pdpb.AccessPolicy{}
+				}
+				enforce(update.Access)
+			}
+			if update.AccessOnly {
+				continue
+			}
 			apply(update)
 			if update.Cluster == c.cluster.Load() { // a version means nothing in another cluster
 				seen = update.Version

@@ -2349,8 +2349,10 @@ func (x *Route) GetTerm() uint64 {
 }
 
 type WatchRoutesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          *RouteVersion          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  *RouteVersion          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The caller is a router that enforces the access policy. It gets an update at least each second.
+	WithAccess    bool `protobuf:"varint,75,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2392,18 +2394,29 @@ func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
 	return nil
 }
 
+func (x *WatchRoutesRequest) GetWithAccess() bool {
+	if x != nil {
+		return x.WithAccess
+	}
+	return false
+}
+
 type RouteUpdate struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version *RouteVersion          `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether it replaces all that went before. Otherwise routes lists the ones
 	// that changed; stores, pds and routers replace theirs if stores is not empty
 	// and have not changed if it is.
-	Full          bool            `protobuf:"varint,2,opt,name=full,proto3" json:"full,omitempty"`
-	Routes        []*Route        `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
-	Stores        []*metapb.Store `protobuf:"bytes,4,rep,name=stores,proto3" json:"stores,omitempty"`
-	Cluster       uint64          `protobuf:"varint,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Pds           []string        `protobuf:"bytes,6,rep,name=pds,proto3" json:"pds,omitempty"`
-	Routers       []*RouterReport `protobuf:"bytes,7,rep,name=routers,proto3" json:"routers,omitempty"`
+	Full    bool            `protobuf:"varint,2,opt,name=full,proto3" json:"full,omitempty"`
+	Routes  []*Route        `protobuf:"bytes,3,rep,name=routes,proto3" json:"routes,omitempty"`
+	Stores  []*metapb.Store `protobuf:"bytes,4,rep,name=stores,proto3" json:"stores,omitempty"`
+	Cluster uint64          `protobuf:"varint,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Pds     []string        `protobuf:"bytes,6,rep,name=pds,proto3" json:"pds,omitempty"`
+	Routers []*RouterReport `protobuf:"bytes,7,rep,name=routers,proto3" json:"routers,omitempty"`
+	// For with_access: set in a stream's first update, and after each change.
+	Access *AccessPolicy `protobuf:"bytes,75,opt,name=access,proto3" json:"access,omitempty"`
+	// The update only confirms that the access policy is current, or replaces it.
+	AccessOnly    bool `protobuf:"varint,76,opt,name=access_only,json=accessOnly,proto3" json:"access_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2485,6 +2498,20 @@ func (x *RouteUpdate) GetRouters() []*RouterReport {
 		return x.Routers
 	}
 	return nil
+}
+
+func (x *RouteUpdate) GetAccess() *AccessPolicy {
+	if x != nil {
+		return x.Access
+	}
+	return nil
+}
+
+func (x *RouteUpdate) GetAccessOnly() bool {
+	if x != nil {
+		return x.AccessOnly
+	}
+	return false
 }
 
 type RouterReport struct {
@@ -2661,7 +2688,9 @@ type ClusterStatusResponse struct {
 	// The current target number of replicas per shard.
 	ReplicasWanted uint32 `protobuf:"varint,15,opt,name=replicas_wanted,json=replicasWanted,proto3" json:"replicas_wanted,omitempty"`
 	// Unset if the placement driver supports level 1 only.
-	Level         *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
+	Level *LevelStatus `protobuf:"bytes,30,opt,name=level,proto3" json:"level,omitempty"`
+	// Issues of security. They do not make the cluster unhealthy.
+	Warnings      []*Finding `protobuf:"bytes,75,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2804,6 +2833,13 @@ func (x *ClusterStatusResponse) GetReplicasWanted() uint32 {
 func (x *ClusterStatusResponse) GetLevel() *LevelStatus {
 	if x != nil {
 		return x.Level
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetWarnings() []*Finding {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -3506,7 +3542,7 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"X\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\"X\n" +
 	"\x0fDiscoverRequest\x12E\n" +
 	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\"=\n" +
 	"\rForeignDriver\x12\x12\n" +
@@ -3682,9 +3718,11 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
 	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers\x12\x16\n" +
 	"\x06leader\x18\x05 \x01(\x04R\x06leader\x12\x12\n" +
-	"\x04term\x18\x06 \x01(\x04R\x04term\"E\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\"f\n" +
 	"\x12WatchRoutesRequest\x12/\n" +
-	"\x04from\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\x04from\"\x99\x02\n" +
+	"\x04from\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\x04from\x12\x1f\n" +
+	"\vwith_access\x18K \x01(\bR\n" +
+	"withAccess\"\xef\x02\n" +
 	"\vRouteUpdate\x125\n" +
 	"\aversion\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\aversion\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x12,\n" +
@@ -3692,7 +3730,10 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x18\n" +
 	"\acluster\x18\x05 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x06 \x03(\tR\x03pds\x125\n" +
-	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\"\xad\x01\n" +
+	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x123\n" +
+	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
+	"\vaccess_only\x18L \x01(\bR\n" +
+	"accessOnly\"\xad\x01\n" +
 	"\fRouterReport\x12\x1b\n" +
 	"\tgrpc_addr\x18\x01 \x01(\tR\bgrpcAddr\x12\x1d\n" +
 	"\n" +
@@ -3701,7 +3742,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fmetrics_addr\x18\x04 \x01(\tR\vmetricsAddr\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\v\n" +
 	"\tRouterAck\"\x16\n" +
-	"\x14ClusterStatusRequest\"\x84\x05\n" +
+	"\x14ClusterStatusRequest\"\xb8\x05\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -3719,7 +3760,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\adetails\x18\r \x03(\v2\x16.miruvor.pd.v1.FindingR\adetails\x12'\n" +
 	"\x0fstores_reported\x18\x0e \x01(\rR\x0estoresReported\x12'\n" +
 	"\x0freplicas_wanted\x18\x0f \x01(\rR\x0ereplicasWanted\x120\n" +
-	"\x05level\x18\x1e \x01(\v2\x1a.miruvor.pd.v1.LevelStatusR\x05level\"I\n" +
+	"\x05level\x18\x1e \x01(\v2\x1a.miruvor.pd.v1.LevelStatusR\x05level\x122\n" +
+	"\bwarnings\x18K \x03(\v2\x16.miruvor.pd.v1.FindingR\bwarnings\"I\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04todo\x18\x02 \x01(\tR\x04todo\x12\x16\n" +
@@ -3873,6 +3915,7 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Fence)(nil),          // 54: miruvor.meta.v1.Fence
 	(*metapb.Shard)(nil),          // 55: miruvor.meta.v1.Shard
 	(*metapb.HashRange)(nil),      // 56: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 57: miruvor.pd.v1.AccessPolicy
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	3,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -3919,44 +3962,46 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	30, // 41: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
 	51, // 42: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
 	33, // 43: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	6,  // 44: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	33, // 45: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	37, // 46: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	47, // 47: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	40, // 48: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	51, // 49: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	13, // 50: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	43, // 51: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	55, // 52: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	30, // 53: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	44, // 54: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	9,  // 55: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	37, // 56: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	2,  // 57: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,  // 58: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	15, // 59: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	31, // 60: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	33, // 61: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	35, // 62: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	38, // 63: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	41, // 64: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	45, // 65: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	2,  // 66: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	4,  // 67: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	8,  // 68: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	16, // 69: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	32, // 70: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	34, // 71: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	36, // 72: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	39, // 73: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	42, // 74: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	46, // 75: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	4,  // 76: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	67, // [67:77] is the sub-list for method output_type
-	57, // [57:67] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	57, // 44: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	6,  // 45: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	33, // 46: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	37, // 47: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	47, // 48: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	37, // 49: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	40, // 50: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	51, // 51: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	13, // 52: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	43, // 53: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	55, // 54: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	30, // 55: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	44, // 56: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	9,  // 57: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	37, // 58: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	2,  // 59: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,  // 60: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	15, // 61: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	31, // 62: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	33, // 63: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	35, // 64: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	38, // 65: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	41, // 66: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	45, // 67: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	2,  // 68: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	4,  // 69: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	8,  // 70: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	16, // 71: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	32, // 72: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	34, // 73: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	36, // 74: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	39, // 75: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	42, // 76: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	46, // 77: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	4,  // 78: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	69, // [69:79] is the sub-list for method output_type
+	59, // [59:69] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -3964,6 +4009,7 @@ func file_pdpb_pd_proto_init() {
 	if File_pdpb_pd_proto != nil {
 		return
 	}
+	file_pdpb_access_proto_init()
 	file_pdpb_pd_proto_msgTypes[15].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),

@@ -1,0 +1,103 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// Outcomes of an Event.
+const (
+	Done    = "done"
+	Refused = "refused" // for lack of credentials or rights
+	Failed  = "failed"
+)
+
+// Event is a line of the audit log. No field may hold a secret or a value. User is empty unless
+// the user exists, because a mistyped name may be a password.
+type Event struct {
+	User, Remote string
+	Listener     string // grpc, http, redis or admin
+	Action       string // the command or call
+	Target       string // the key, channel or change
+	Outcome      string
+	Cause        string
+}
+
+// Any client can cause refusals, so their rate and size are bounded.
+const (
+	refusalsPerSecond = 100
+	refusalBurst      = 2000
+	maxRefusalField   = 256
+	maxField          = 16 << 10
+)
+
+// Audit writes the audit log. It is safe for concurrent use.
+type Audit struct {
+	file     slog.Handler // nil without a file
+	log      *slog.Logger
+	refusals *rate.Limiter
+	omitted  atomic.Uint64
+}
+
+// OpenAudit appends JSON lines to the file at path. Events go to log if path is empty or a
+// write fails. It keeps no file open, so the file can be rotated by renaming it.
+func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
+	a := &Audit{log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalBurst)}
+	if path == "" {
+		return a, nil
+	}
+	if _, err := appender(path).Write(nil); err != nil {
+		return nil, fmt.Errorf("--audit-log: %w; name a file in a directory that this user can write", err)
+	}
+	a.file = slog.NewJSONHandler(appender(path), nil)
+	return a, nil
+}
+
+// Record writes an event, at any log level. The next line counts refusals that were omitted.
+func (a *Audit) Record(e Event) {
+	limit := maxField
+	if e.Outcome == Refused {
+		if !a.refusals.Allow() {
+			a.omitted.Add(1)
+			return
+		}
+		limit = maxRefusalField
+	}
+	line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
+	for _, field := range [][2]string{
+		{"user", e.User}, {"remote", e.Remote}, {"listener", e.Listener}, {"action", e.Action}, {"target", e.Target}, {"outcome", e.Outcome}, {"cause", e.Cause},
+	} {
+		if name, value := field[0], field[1]; value != "" {
+			line.Add(name, value[:min(len(value), limit)])
+		}
+	}
+	if n := a.omitted.Swap(0); n > 0 {
+		line.Add("refusals_omitted", n)
+	}
+	if a.file != nil {
+		err := a.file.Handle(context.Background(), line)
+		if err == nil {
+			return
+		}
+		line.Add("audit_log_error", err)
+	}
+	_ = a.log.Handler().Handle(context.Background(), line) // there is no third place to report to
+}
+
+// appender is the path of a file that is opened for each write.
+type appender string
+
+func (path appender) Write(line []byte) (int, error) {
+	f, err := os.OpenFile(string(path), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	return f.Write(line)
+}

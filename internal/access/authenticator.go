@@ -1,0 +1,154 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// maxWaiting and maxWait bound the queue for hashes. The queue holds a large connection pool
+	// that starts at once, which needs only one hash.
+	maxWaiting = 4096
+	maxWait    = 10 * time.Second
+	// maxCached holds all passwords of the largest policy.
+	maxCached = maxUsers * maxPasswords
+)
+
+// Authenticator checks credentials. It hashes a correct password once, and uses at most a
+// quarter of the cores, or one, for hashes. It outlives policies and is safe for concurrent use.
+type Authenticator struct {
+	slots   chan struct{}
+	waiting atomic.Int32
+	hashes  atomic.Uint64
+	pepper  string // of the cache's keys
+
+	mu       sync.RWMutex
+	verified map[cacheKey]Identity
+}
+
+type cacheKey struct {
+	user   string
+	digest [sha256.Size]byte
+}
+
+// NewAuthenticator returns an Authenticator with an empty cache.
+func NewAuthenticator() *Authenticator {
+	return &Authenticator{
+		slots:    make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/4)),
+		pepper:   rand.Text(),
+		verified: map[cacheKey]Identity{},
+	}
+}
+
+// Authenticate returns an identity that p resolves, ErrBadCredentials or ErrBusy.
+func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentials, now time.Time) (id Identity, err error) {
+	if c.Secret == "" || len(c.Secret) > MaxPasswordBytes {
+		return Identity{}, ErrBadCredentials
+	}
+	name := cmp.Or(c.User, DefaultUser)
+	// Redis clients send DefaultUser if they are given only a secret.
+	id, ok := p.token(c.Secret)
+	if !ok || name != id.User && name != DefaultUser {
+		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
+			return Identity{}, err
+		}
+	}
+	if _, err := p.Resolve(id, now); err != nil {
+		return Identity{}, err
+	}
+	return id, nil
+}
+
+func (a *Authenticator) checkPassword(ctx context.Context, p *Policy, name, password string) (Identity, error) {
+	key := cacheKey{name, sha256.Sum256([]byte(a.pepper + password))}
+	if id, ok := a.cached(p, key); ok {
+		return id, nil
+	}
+	if err := a.acquire(ctx); err != nil {
+		return Identity{}, err
+	}
+	defer a.release()
+	if id, ok := a.cached(p, key); ok { // by a caller ahead in the queue
+		return id, nil
+	}
+	// An unknown user takes as long as a wrong password.
+	secrets := []*pdpb.Secret{{Salt: []byte(a.pepper), Iterations: Iterations}}
+	if u := p.User(name); u != nil && len(u.record.Passwords) > 0 {
+		secrets = u.record.Passwords
+	}
+	s := a.find(secrets, password)
+	if s == nil {
+		return Identity{}, ErrBadCredentials
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.verified) >= maxCached {
+		clear(a.verified)
+	}
+	a.verified[key] = identityOf(name, ByPassword, s)
+	return a.verified[key], nil
+}
+
+func (a *Authenticator) cached(p *Policy, key cacheKey) (Identity, bool) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	id, ok := a.verified[key]
+	return id, ok && p.identities[id] != nil
+}
+
+// Hash is HashPassword within the bound on concurrent hashes.
+func (a *Authenticator) Hash(ctx context.Context, password string) (*pdpb.Secret, error) {
+	if err := a.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer a.release()
+	a.hashes.Add(1)
+	return HashPassword(password, Iterations)
+}
+
+// Find returns the secret that is the hash of a password, or nil.
+func (a *Authenticator) Find(ctx context.Context, secrets []*pdpb.Secret, password string) (*pdpb.Secret, error) {
+	if err := a.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer a.release()
+	return a.find(secrets, password), nil
+}
+
+func (a *Authenticator) find(secrets []*pdpb.Secret, password string) *pdpb.Secret {
+	for _, s := range secrets {
+		a.hashes.Add(1)
+		if matches(s, password) {
+			return s
+		}
+	}
+	return nil
+}
+
+// Hashes counts the slow hashes so far.
+func (a *Authenticator) Hashes() uint64 { return a.hashes.Load() }
+
+func (a *Authenticator) acquire(ctx context.Context) error {
+	defer a.waiting.Add(-1)
+	if a.waiting.Add(1) > maxWaiting {
+		return ErrBusy
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	select {
+	case a.slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ErrBusy
+	}
+}
+
+func (a *Authenticator) release() { <-a.slots }

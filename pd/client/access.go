@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Metadata keys with which a router or driver names the client that it acts for. A driver
+// accepts them from the cluster's own processes only.
+const (
+	UserKey   = "miruvor-user"
+	RemoteKey = "miruvor-remote"
+)
+
+// OnBehalfOf makes calls with the rights of a user that the router has authenticated.
+func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, UserKey, user, RemoteKey, remote)
+}
+
+// GetAccess returns the access policy without salts and hashes.
+func (c *Client) GetAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
+	resp, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+	return resp.GetPolicy(), err
+}
+
+// maxEdits bounds the attempts of EditAccess. Each conflict means that another edit succeeded.
+const maxEdits = 64
+
+// EditAccess changes the access policy atomically and returns its new revision. It calls edit
+// with the result of GetAccess, and again after a concurrent change.
+func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (revision uint64, err error) {
+	for range maxEdits {
+		policy, err := c.GetAccess(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if err := edit(policy); err != nil {
+			return 0, err
+		}
+		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64()}
+		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
+		if !resp.GetConflict() {
+			return resp.GetRevision(), err
+		}
+	}
+	return 0, errors.New("other administrators keep changing users and roles: try again")
+}
+
+// WhoAmI describes the caller.
+func (c *Client) WhoAmI(ctx context.Context) (*pdpb.WhoAmIResponse, error) {
+	return callAccess(ctx, c, "identify the user", pdpb.AccessClient.WhoAmI, &pdpb.WhoAmIRequest{})
+}
+
+// SetPassword replaces the caller's passwords.
+func (c *Client) SetPassword(ctx context.Context, password *pdpb.Secret) error {
+	_, err := callAccess(ctx, c, "set password", pdpb.AccessClient.SetPassword, &pdpb.SetPasswordRequest{Password: password})
+	return err
+}
+
+func callAccess[Req, Resp any](ctx context.Context, c *Client, what string,
+	method func(pdpb.AccessClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+) (resp Resp, err error) {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	err = c.call(ctx, what, func(ctx context.Context, at endpoint) (err error) {
+		resp, err = method(pdpb.NewAccessClient(at.conn), ctx, req)
+		return err
+	})
+	return resp, err
+}
+
+// authorization implements credentials.PerRPCCredentials.
+type authorization string
+
+func (a authorization) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	if a == "" {
+		return nil, nil
+	}
+	return map[string]string{"authorization": string(a)}, nil
+}
+
+func (authorization) RequireTransportSecurity() bool { return false }
