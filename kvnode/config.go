@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -28,6 +29,8 @@ type Config struct {
 	// MetricsAddr serves /metrics, /healthz, /readyz and pprof. Default
 	// 127.0.0.1:7611.
 	MetricsAddr string
+	// MetricsReach says from where metrics and profiles can be read.
+	MetricsReach telemetry.Reach
 	// PDs are the placement drivers. Default 127.0.0.1:7510.
 	PDs []string
 	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user,

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
@@ -33,6 +34,8 @@ type Config struct {
 	// EtcdClientAddr, EtcdPeerAddr and MetricsAddr default to the three ports
 	// after Addr's.
 	EtcdClientAddr, EtcdPeerAddr, MetricsAddr string
+	// MetricsReach says from where metrics and profiles can be read.
+	MetricsReach telemetry.Reach
 	// InitialCluster lists the drivers of a cluster of several, as
 	// name=host:port of their etcd peer addresses, separated by commas. Empty
 	// means one.

@@ -73,7 +73,7 @@ func New(c Config) (*Server, error) {
 	if s.listener, err = listen.TCP(c.Addr, "addr"); err != nil {
 		return nil, err
 	}
-	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log})
+	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach})
 	if err != nil {
 		_ = s.listener.Close()
 		return nil, err

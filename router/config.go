@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/routes"
@@ -51,6 +52,8 @@ type Config struct {
 	HTTPMaxClients int
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
+	// MetricsReach says from where metrics and profiles can be read.
+	MetricsReach telemetry.Reach
 	// Advertise is the address that Discover gives to clients. Default: Addr, as
 	// it was bound.
 	Advertise string

@@ -1,5 +1,5 @@
 // Package daemon holds what all servers share: common flags, logging, pid file and signals
-// (daemon.go), address checks (network.go) and runtime tuning (reexec.go, garbage.go).
+// (daemon.go), addresses (network.go, metrics.go) and runtime tuning (reexec.go, garbage.go).
 package daemon
 
 import (
@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/flagconfig"
 	"github.com/miruvor/miruvor/internal/sched"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
@@ -45,18 +47,20 @@ type Daemon struct {
 type Common struct {
 	Log *slog.Logger
 	TLS tlsconfig.Files
+	// MetricsReach says from where metrics and profiles can be read.
+	MetricsReach telemetry.Reach
 }
 
 // Runner serves until its context ends.
 type Runner interface{ Run(context.Context) error }
 
 // Main runs the daemon and ends the process: with 0 if it was told to stop, 2 for
-// an address that can never work, 1 otherwise.
+// an address or configuration that can never work, 1 otherwise.
 // The first signal stops it in good order, a second one at once.
 func Main(d Daemon) {
 	if err := Command(d).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", d.Name, err)
-		if errors.As(err, new(*address.Error)) {
+		if errors.As(err, new(*address.Error)) || errors.As(err, new(*flagconfig.Error)) {
 			os.Exit(2)
 		}
 		os.Exit(1)
@@ -66,6 +70,8 @@ func Main(d Daemon) {
 // options are the common flags.
 type options struct {
 	common              Common
+	config              *flagconfig.Loader
+	printConfig         bool
 	pidFile             string
 	cores               uint
 	logLevel, logFormat string
@@ -84,12 +90,12 @@ func Command(d Daemon) *cobra.Command {
 		Version:       d.version(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), d, cmd.Flags()) },
+		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd, d) },
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
-	cmd.CompletionOptions.DisableDefaultCmd = true
-	d.Flags(cmd.Flags())
 	o.flags(cmd.Flags())
+	o.config = flagconfig.New(strings.TrimPrefix(d.Name, "miruvor-"), cmd.Flags())
+	d.Flags(cmd.Flags())
 	if d.Environment != nil {
 		cmd.Flags().BoolVar(&o.mallocTuning, "malloc-tuning", true, "re-execute at startup with GLIBC_TUNABLES that trade memory for CPU, unless the variable is set")
 	}
@@ -112,11 +118,17 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
 	f.Uint64Var(&o.gcHeadroomBytes, "gc-headroom-bytes", 32<<20, "`bytes` that a small heap may grow by between garbage collections; 0 or $GOGC turns it off")
+	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
+	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 }
 
-func (o *options) run(ctx context.Context, d Daemon, flags *pflag.FlagSet) error {
+func (o *options) run(cmd *cobra.Command, d Daemon) error {
+	ctx, flags := cmd.Context(), cmd.Flags()
+	if err := o.config.Load(os.Environ()); err != nil {
+		return err
+	}
 	log, err := telemetry.NewLogger(os.Stderr, o.logLevel, o.logFormat)
 	if err != nil {
 		return err
@@ -125,12 +137,18 @@ func (o *options) run(ctx context.Context, d Daemon, flags *pflag.FlagSet) error
 	if err := d.Addresses.check(flags, log); err != nil {
 		return err
 	}
+	o.common.MetricsReach.AlsoLoopback = d.Addresses.placeMetrics(flags)
+	if o.printConfig {
+		o.config.Log(log)
+		return o.config.Print(cmd.OutOrStdout())
+	}
 	if err := bypassProxies(); err != nil {
 		return err
 	}
 	if err := o.tune(d); err != nil {
 		return err
 	}
+	o.config.Log(log)
 	// After tune: a signal caught before the program is re-executed would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // later signals have their usual effect

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/version"
 )
 
@@ -30,7 +29,8 @@ type Options struct {
 	// each request, from any goroutine.
 	Ready func() error
 	// Log receives connection errors. Nil discards them.
-	Log *slog.Logger
+	Log   *slog.Logger
+	Reach Reach
 }
 
 func (o Options) withDefaults() Options {
@@ -48,8 +48,8 @@ func (o Options) withDefaults() Options {
 
 // Server answers /metrics, /healthz, /readyz, /version and /debug/pprof/.
 type Server struct {
-	listener net.Listener
-	http     *http.Server
+	listeners []net.Listener
+	http      *http.Server
 }
 
 // Listen opens the port. Nothing is answered before Serve.
@@ -58,12 +58,12 @@ func Listen(addr string, o Options) (*Server, error) {
 	if err := registerRuntime(o.Registry); err != nil {
 		return nil, err
 	}
-	l, err := listen.TCP(addr, "metrics-addr")
+	listeners, err := openListeners(addr, o)
 	if err != nil {
 		return nil, err
 	}
 	return &Server{
-		listener: l,
+		listeners: listeners,
 		http: &http.Server{
 			Handler:           newMux(o),
 			ReadHeaderTimeout: 5 * time.Second,
@@ -75,11 +75,15 @@ func Listen(addr string, o Options) (*Server, error) {
 
 // Addr is where the server listens, with the port that the system chose if
 // the address asked for port 0.
-func (s *Server) Addr() string { return s.listener.Addr().String() }
+func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
 
 // Serve answers until Close, and then returns nil.
 func (s *Server) Serve() error {
-	err := s.http.Serve(s.listener)
+	ended := make(chan error, len(s.listeners))
+	for _, l := range s.listeners {
+		go func() { ended <- s.http.Serve(l) }()
+	}
+	err := <-ended
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
@@ -89,8 +93,10 @@ func (s *Server) Serve() error {
 // Close lets requests under way finish until ctx ends, then cuts them off.
 func (s *Server) Close(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err == nil {
-		// A server that never served does not know its listener yet.
-		_ = s.listener.Close()
+		// A server that never served does not know its listeners yet.
+		for _, l := range s.listeners {
+			_ = l.Close()
+		}
 		return nil
 	}
 	return s.http.Close()
@@ -112,11 +118,11 @@ func newMux(o Options) *http.ServeMux {
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, version.String(filepath.Base(os.Args[0])))
 	})
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	mux.HandleFunc("/debug/pprof/", o.Reach.guardProfile(pprof.Index))
+	mux.HandleFunc("/debug/pprof/cmdline", o.Reach.guardProfile(pprof.Cmdline))
+	mux.HandleFunc("/debug/pprof/profile", o.Reach.guardProfile(pprof.Profile))
+	mux.HandleFunc("/debug/pprof/symbol", o.Reach.guardProfile(pprof.Symbol))
+	mux.HandleFunc("/debug/pprof/trace", o.Reach.guardProfile(pprof.Trace))
 	return mux
 }
 

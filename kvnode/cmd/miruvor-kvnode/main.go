@@ -22,7 +22,7 @@ func main() {
 			Dial:   map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},
 		},
 		Start: func(c daemon.Common) (daemon.Runner, error) {
-			o.config.Log, o.config.TLS = c.Log, c.TLS
+			o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
 			o.config.OpenEngine = o.openEngine
 			return kvnode.New(o.config)
 		},

@@ -34,7 +34,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.DataDir, "data-dir", "", "`directory` of the data and the node's identity (required)")
 	f.StringVar(&c.Addr, "addr", "127.0.0.1:7610", "serve routers and other nodes on this `address`")
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "the `address` that other processes dial, if it is not --addr")
-	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7611", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`")
+	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7611", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringSliceVar(&c.PDs, "pd", []string{"127.0.0.1:7510"}, "`addresses` of the placement drivers, comma-separated")
 	f.StringVar(&c.RaftLogDir, "raft-log-dir", "", "`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
 	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 256<<20, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB")

@@ -27,7 +27,7 @@ func main() {
 			},
 		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
-			c.Log, c.TLS = common.Log, common.TLS
+			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
 			return pd.New(c)
 		},
 	})
@@ -40,7 +40,7 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "`address` that other processes connect to (default --addr)")
 	f.StringVar(&c.EtcdClientAddr, "etcd-client-addr", "", "`address` of the embedded etcd, for etcdctl (default --addr + 1)")
 	f.StringVar(&c.EtcdPeerAddr, "etcd-peer-addr", "", "`address` for the other members of the embedded etcd (default --addr + 2)")
-	f.StringVar(&c.MetricsAddr, "metrics-addr", "", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3)")
+	f.StringVar(&c.MetricsAddr, "metrics-addr", "", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3, and that port on 127.0.0.1)")
 	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between (default: this one alone)")
 	f.StringSliceVar(&c.Join, "join", nil, "etcd client `addresses` of running placement drivers to join; needs an empty directory, and replaces a dead driver of the same name")
 	f.BoolVar(&c.Alone, "alone", false, "remove all other placement drivers, which must be permanently lost; applies once, until a start without this flag")

@@ -22,7 +22,7 @@ func main() {
 			Dial: map[string]address.Form{"advertise-addr": address.Router, "pd": address.GRPC},
 		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
-			c.Log, c.TLS = common.Log, common.TLS
+			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
 			return router.New(c)
 		},
 	})
@@ -39,7 +39,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.Int64Var(&c.RedisMaxHeldBytes, "redis-max-held-bytes", 256<<20, "maximum `bytes` of large commands and replies, over all Redis clients")
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", 65_536, "maximum stored SCAN `cursors`")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "let FLUSHALL and FLUSHDB remove every key of the cluster")
-	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7403", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`")
+	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7403", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
 	f.StringSliceVar(&c.PD, "pd", []string{"127.0.0.1:7510"}, "comma-separated `addresses` of the placement drivers")
 	f.DurationVar(&c.DefaultTimeout, "default-timeout", 10*time.Second, "`timeout` for requests without a deadline")
