@@ -13,6 +13,8 @@ func check(r *kvpb.Request) *kvpb.ErrorDetail {
 		return checkKey(call.Get.GetKey())
 	case *kvpb.Request_BatchWrite:
 		return write.CheckBatch(call.BatchWrite)
+	case *kvpb.Request_Txn:
+		return write.CheckTxn(call.Txn)
 	case nil:
 		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request has no operation")
 	}
@@ -53,6 +55,9 @@ func keyOf(r *kvpb.Request) []byte {
 	if get := r.GetGet(); get != nil {
 		return get.Key
 	}
+	if txn := r.GetTxn(); txn != nil {
+		return write.TxnKey(txn)
+	}
 	return write.Of(r).Key
 }
 
@@ -61,6 +66,8 @@ func writes(r *kvpb.Request) bool {
 	switch r.Call.(type) {
 	case *kvpb.Request_Get, *kvpb.Request_ScanPage:
 		return false
+	case *kvpb.Request_Txn:
+		return write.TxnWrites(r.GetTxn())
 	}
 	return true
 }
@@ -77,6 +84,8 @@ func fits(asked *kvpb.Request, got *kvpb.Response) bool {
 		return asked.GetGet() != nil
 	case *kvpb.Response_BatchWrite:
 		return asked.GetBatchWrite() != nil && len(got.GetBatchWrite().GetAnswers()) == len(asked.GetBatchWrite().Writes)
+	case *kvpb.Response_Txn:
+		return asked.GetTxn() != nil && len(got.GetTxn().GetAnswers()) == len(write.Branch(asked.GetTxn(), got.GetTxn()))
 	case *kvpb.Response_DeletePage:
 		return asked.GetDeletePage() != nil
 	case *kvpb.Response_ScanPage:

@@ -63,7 +63,7 @@ func newMetrics(r prometheus.Registerer, c *control) *metrics {
 		Name: "miruvor_router_request_seconds", Help: "Time from a request's arrival to its answer, retries included.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 	}, []string{"call"})
-	for _, call := range append(command.Names(), "get", "batch_write", "delete_page", "scan_page") {
+	for _, call := range append(command.Names(), "get", "batch_write", "txn", "delete_page", "scan_page") {
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), seconds.WithLabelValues(call)}
 	}
 	r.MustRegister(m.requests, m.retries, m.batches, m.slow, c.admission.rejected, stages, seconds)
@@ -119,6 +119,8 @@ func nameOf(r *kvpb.Request) string {
 		return "get"
 	case *kvpb.Request_BatchWrite:
 		return "batch_write"
+	case *kvpb.Request_Txn:
+		return "txn"
 	case *kvpb.Request_DeletePage:
 		return "delete_page"
 	case *kvpb.Request_ScanPage:

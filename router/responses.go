@@ -27,6 +27,7 @@ func (h *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
 		return &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: h.busy()}}
 	}
 	omit(r)
+	h.omitFromTxn(r.GetTxn())
 	return r
 }
 
@@ -35,6 +36,8 @@ func responseCost(r *kvpb.Response) int {
 	switch a := r.Answer.(type) {
 	case *kvpb.Response_Get:
 		return budget.Cost(len(a.Get.GetValue()))
+	case *kvpb.Response_Txn:
+		return budget.Cost(txnValueBytes(a.Txn))
 	case *kvpb.Response_BatchWrite:
 		n := 0
 		for _, w := range a.BatchWrite.GetAnswers() {

@@ -26,6 +26,9 @@ func (h *responseLimiter) intercept(ctx context.Context, request any, _ *grpc.Un
 		GetPrevious() *kvpb.Record
 	}:
 		return h.chargeWrite(m, m.GetPrevious())
+	case *kvpb.TxnResponse:
+		r := &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: m}}
+		return vtcodec.Charge(m, h.budget, responseCost(h.admit(r))), nil
 	case *kvpb.BatchWriteResponse:
 		r := &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: m}}
 		return vtcodec.Charge(m, h.budget, responseCost(h.admit(r))), nil

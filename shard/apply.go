@@ -22,6 +22,8 @@ func (m *Machine) apply(c *command.Command) (Outcome, error) {
 		m.state.Level, out.Applied = max(m.state.Level, c.Level()), true
 	case command.Batch:
 		out, err = m.applyBatch(c)
+	case command.Txn:
+		out, err = m.applyTxn(c)
 	case command.DeleteRange:
 		out, err = m.deleteRange(c)
 	default:
@@ -48,7 +50,7 @@ func (o *Outcome) bytesReturned() (bytes int) {
 
 // applyBatch applies the writes of a batch in order; each sees the earlier ones.
 func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
-	mark, sequence, indexed, made := len(m.overlay.written), m.state.Sequence, m.expiry.indexed, m.bytesWritten
+	start, made := m.savepoint(), m.bytesWritten
 	out := Outcome{Applied: true, Writes: make([]Outcome, len(c.Writes))}
 	for i := range c.Writes {
 		var err error
@@ -64,13 +66,27 @@ func (m *Machine) applyBatch(c *command.Command) (Outcome, error) {
 		}
 	}
 	if !out.Applied {
-		m.overlay.rollback(mark)
-		m.state.Sequence, m.expiry.indexed = sequence, indexed
+		m.rollBackTo(start)
 		for i := range out.Writes {
 			out.Writes[i].rollBack()
 		}
 	}
 	return out, nil
+}
+
+// savepoint is what the writes of a command change in the machine.
+type savepoint struct {
+	written           int
+	sequence, indexed uint64
+}
+
+func (m *Machine) savepoint() savepoint {
+	return savepoint{len(m.overlay.written), m.state.Sequence, m.expiry.indexed}
+}
+
+func (m *Machine) rollBackTo(s savepoint) {
+	m.overlay.rollback(s.written)
+	m.state.Sequence, m.expiry.indexed = s.sequence, s.indexed
 }
 
 func batchTooLarge(writes int) Outcome {

@@ -54,20 +54,23 @@ type Outcome struct {
 	// Existed says whether the key was there before; unknown (false) for a Put
 	// that did not have to look.
 	Existed bool
+	// Else says that a comparison of a Txn did not hold.
+	Else bool
 	// Refusal says why the command could not be done, 0 if it could.
 	Refusal Refusal
 	Version uint64
-	// Expiry is that of the record after the command, 0 for never.
+	// Expiry is that of the record after the command, 0 for never. For a Txn it is the shard's
+	// time, from which the TTLs of its reads count.
 	Expiry uint64
 	// Previous is what was there, if asked for or if a condition did not hold.
 	Previous *Record
-	// Number is the sum after an Increment, the length after an Append or a
-	// SetRange, how many keys a DeleteRange removed.
+	// Number is the sum after an Increment, the length after an Append, a SetRange or a Read,
+	// how many keys a DeleteRange removed, the index of the write that rolled back a Txn.
 	Number int64
 	// Text is the sum after an IncrementFloat, and where the rest of a
 	// DeleteRange begins.
 	Text []byte
-	// Writes are the outcomes of a Batch.
+	// Writes are the outcomes of a Batch, or of the branch that a Txn ran.
 	Writes []Outcome
 }
 
@@ -88,6 +91,8 @@ const (
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
+	// TxnTooLarge: the Txn would write more than MaxOutput, or return more than MaxTxnReturned.
+	TxnTooLarge
 )
 
 // Read requests a linearizable read. Its ownership passes like a Proposal's.

@@ -17,7 +17,7 @@ import (
 //	  answered, last: what the client had said by then
 //	  length, outcome; empty if it was too large to keep, or the record would be
 //
-// An outcome: flags u8 (1 applied, 2 existed, 4 previous), refusal u8, version,
+// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else), refusal u8, version,
 // expiry, number (zigzag), length and text, the previous record, the number of
 // a batch's outcomes, and those, each with its length.
 const (
@@ -93,6 +93,7 @@ const (
 	outcomeApplied  = 1
 	outcomeExisted  = 2
 	outcomePrevious = 4
+	outcomeElse     = 8
 )
 
 // append encodes an outcome.
@@ -106,6 +107,9 @@ func (o *Outcome) append(b []byte) []byte {
 	}
 	if o.Previous != nil {
 		flags |= outcomePrevious
+	}
+	if o.Else {
+		flags |= outcomeElse
 	}
 	b = append(b, flags, byte(o.Refusal))
 	b = binary.AppendUvarint(b, o.Version)
@@ -131,7 +135,7 @@ func parseOutcome(b []byte) Outcome {
 	r := parser{rest: b}
 	flags := r.byte()
 	o := Outcome{
-		Applied: flags&outcomeApplied != 0, Existed: flags&outcomeExisted != 0, Refusal: Refusal(r.byte()),
+		Applied: flags&outcomeApplied != 0, Existed: flags&outcomeExisted != 0, Else: flags&outcomeElse != 0, Refusal: Refusal(r.byte()),
 		Version: r.uvarint(), Expiry: r.uvarint(), Number: r.varint(), Text: append([]byte(nil), r.bytes()...),
 	}
 	if flags&outcomePrevious != 0 {

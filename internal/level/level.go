@@ -18,9 +18,11 @@ const (
 	// Replicated makes the level part of a shard's state. A shard that is
 	// created at this level derives its versions from the time of its creation.
 	Replicated Level = 2
+	// Transactions adds the Txn command, and users and roles.
+	Transactions Level = 3
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Replicated
+	Newest = Transactions
 )
 
 // Of reads a level from a message or a record. A process that reports none

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -69,7 +70,7 @@ func TestBoundaryStateIsStoredRegardlessOfBatching(t *testing.T) {
 func TestACommandAboveTheShardsLevelIsRefusedWithBothLevels(t *testing.T) {
 	h := &replicaHandle{shard: 7}
 	d := h.checkLevel(raiseCommand())
-	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(d.GetMessage(), "level 2, and shard 7 is at level 1") {
+	if d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || !strings.Contains(d.GetMessage(), fmt.Sprintf("level %d, and shard 7 is at level 1", level.Newest)) {
 		t.Errorf("at level 1: %v", d)
 	}
 	h.level.raise(level.Newest)

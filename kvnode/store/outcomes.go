@@ -14,7 +14,12 @@ const maxPreviousBytes = 8 << 20
 // answerOf says what came of a command.
 func answerOf(r *Request, c *command.Command, out *shard.Outcome) *kvpb.Response {
 	switch {
-	case out.Refusal == shard.SessionExpired, out.Refusal == shard.EntryBudgetExceeded, out.Refusal == shard.AboveLevel:
+	case out.Refusal != 0:
+	case len(out.Writes) != len(answered(c, out)):
+		return faulty(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
+			"sequence %d of the session was used for a different request: give each write its own", c.Session.Sequence))
+	case c.Kind == command.Txn:
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: txnAnswer(r, c, out)}}
 	case c.Kind == command.Batch:
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: batchAnswer(r, c, out)}}
 	case c.Kind == command.DeleteRange:
@@ -27,6 +32,18 @@ func answerOf(r *Request, c *command.Command, out *shard.Outcome) *kvpb.Response
 	}
 	result := resultOf(c, out)
 	return result.Response()
+}
+
+// answered returns the commands to which the Writes of an outcome belong.
+func answered(c *command.Command, out *shard.Outcome) []command.Command {
+	if c.Kind != command.Txn {
+		return c.Writes
+	}
+	_, then, otherwise := c.Parts()
+	if out.Else {
+		return otherwise
+	}
+	return then
 }
 
 func batchAnswer(r *Request, c *command.Command, out *shard.Outcome) *kvpb.BatchWriteResponse {
@@ -75,6 +92,10 @@ func refusal(r *Request, why shard.Refusal) *kvpb.ErrorDetail {
 		return d
 	case shard.BatchTooLarge:
 		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(), "the values that the batch makes would exceed %d bytes", command.MaxOutput)
+	case shard.TxnTooLarge:
+		return refused(kvpb.Reason_REASON_TOO_LARGE, r.shard(),
+			"the transaction would return more than %d MiB of values or write more than %d MiB; nothing was written: split it",
+			command.MaxTxnReturned>>20, command.MaxOutput>>20)
 	case shard.AboveLevel:
 		return aboveLevel(r.hosted, r.proposal.Command.Level())
 	case shard.EntryBudgetExceeded:

@@ -139,6 +139,9 @@ func onlyDeletes(r *kvpb.Request) bool {
 	if batch := r.GetBatchWrite(); batch != nil {
 		return !slices.ContainsFunc(batch.Writes, func(w *kvpb.Write) bool { return w.GetDelete() == nil })
 	}
+	if txn := r.GetTxn(); txn != nil {
+		return !slices.ContainsFunc(txn.ThenOps, storesData) && !slices.ContainsFunc(txn.ElseOps, storesData)
+	}
 	return r.GetDelete() != nil || r.GetDeletePage() != nil
 }
 

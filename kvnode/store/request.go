@@ -77,7 +77,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if !ok {
 		return refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know the call; upgrade it to the router's version")
 	}
-	c.Session = sessionOf(r.Call.Session)
+	if c.Kind != command.Txn || write.TxnWrites(r.Call.GetTxn()) { // T4
+		c.Session = sessionOf(r.Call.Session)
+	}
 	if err := c.Validate(); err != nil {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}

@@ -208,6 +208,9 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := r.prepare(); d != nil {
 		return d
 	}
+	if d := h.checkHashes(&r.proposal.Command); d != nil {
+		return d
+	}
 	return h.checkLevel(&r.proposal.Command)
 }
 

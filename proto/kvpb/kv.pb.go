@@ -2644,6 +2644,390 @@ func (x *BatchWriteResponse) GetApplied() bool {
 	return false
 }
 
+// Compare is one condition of a transaction. Every change of a record, also of its expiry alone,
+// gives it a new version.
+type Compare struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Required.
+	Condition     *Condition `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Compare) Reset() {
+	*x = Compare{}
+	mi := &file_kvpb_kv_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Compare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Compare) ProtoMessage() {}
+
+func (x *Compare) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Compare.ProtoReflect.Descriptor instead.
+func (*Compare) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Compare) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Compare) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+// TxnOp is one operation of a transaction. It sees the effects of those before it.
+type TxnOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Is:
+	//
+	//	*TxnOp_Get
+	//	*TxnOp_Write
+	Is            isTxnOp_Is `protobuf_oneof:"is"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnOp) Reset() {
+	*x = TxnOp{}
+	mi := &file_kvpb_kv_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnOp) ProtoMessage() {}
+
+func (x *TxnOp) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnOp.ProtoReflect.Descriptor instead.
+func (*TxnOp) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *TxnOp) GetIs() isTxnOp_Is {
+	if x != nil {
+		return x.Is
+	}
+	return nil
+}
+
+func (x *TxnOp) GetGet() *GetRequest {
+	if x != nil {
+		if x, ok := x.Is.(*TxnOp_Get); ok {
+			return x.Get
+		}
+	}
+	return nil
+}
+
+func (x *TxnOp) GetWrite() *Write {
+	if x != nil {
+		if x, ok := x.Is.(*TxnOp_Write); ok {
+			return x.Write
+		}
+	}
+	return nil
+}
+
+type isTxnOp_Is interface {
+	isTxnOp_Is()
+}
+
+type TxnOp_Get struct {
+	// Cannot be stale.
+	Get *GetRequest `protobuf:"bytes,1,opt,name=get,proto3,oneof"`
+}
+
+type TxnOp_Write struct {
+	Write *Write `protobuf:"bytes,2,opt,name=write,proto3,oneof"`
+}
+
+func (*TxnOp_Get) isTxnOp_Is() {}
+
+func (*TxnOp_Write) isTxnOp_Is() {}
+
+// TxnRequest runs then_ops if all comparisons hold, and else_ops otherwise. All keys must be equal
+// or have the same {tag}. It holds 1 to 1,024 comparisons and operations, and at most 8 MiB. If it
+// would return more than 8 MiB of values, it fails with TOO_LARGE and has no effect.
+type TxnRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Compare []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
+	ThenOps []*TxnOp               `protobuf:"bytes,2,rep,name=then_ops,json=thenOps,proto3" json:"then_ops,omitempty"`
+	ElseOps []*TxnOp               `protobuf:"bytes,3,rep,name=else_ops,json=elseOps,proto3" json:"else_ops,omitempty"`
+	// By default a write that is refused or not applied rolls back all others. With non_atomic it
+	// fails alone, as in Redis. No other request runs in between in either case.
+	NonAtomic     bool `protobuf:"varint,4,opt,name=non_atomic,json=nonAtomic,proto3" json:"non_atomic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnRequest) Reset() {
+	*x = TxnRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnRequest) ProtoMessage() {}
+
+func (x *TxnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
+func (*TxnRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *TxnRequest) GetCompare() []*Compare {
+	if x != nil {
+		return x.Compare
+	}
+	return nil
+}
+
+func (x *TxnRequest) GetThenOps() []*TxnOp {
+	if x != nil {
+		return x.ThenOps
+	}
+	return nil
+}
+
+func (x *TxnRequest) GetElseOps() []*TxnOp {
+	if x != nil {
+		return x.ElseOps
+	}
+	return nil
+}
+
+func (x *TxnRequest) GetNonAtomic() bool {
+	if x != nil {
+		return x.NonAtomic
+	}
+	return false
+}
+
+type TxnAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Is:
+	//
+	//	*TxnAnswer_Error
+	//	*TxnAnswer_Get
+	//	*TxnAnswer_Write
+	Is            isTxnAnswer_Is `protobuf_oneof:"is"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnAnswer) Reset() {
+	*x = TxnAnswer{}
+	mi := &file_kvpb_kv_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnAnswer) ProtoMessage() {}
+
+func (x *TxnAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnAnswer.ProtoReflect.Descriptor instead.
+func (*TxnAnswer) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *TxnAnswer) GetIs() isTxnAnswer_Is {
+	if x != nil {
+		return x.Is
+	}
+	return nil
+}
+
+func (x *TxnAnswer) GetError() *ErrorDetail {
+	if x != nil {
+		if x, ok := x.Is.(*TxnAnswer_Error); ok {
+			return x.Error
+		}
+	}
+	return nil
+}
+
+func (x *TxnAnswer) GetGet() *GetResponse {
+	if x != nil {
+		if x, ok := x.Is.(*TxnAnswer_Get); ok {
+			return x.Get
+		}
+	}
+	return nil
+}
+
+func (x *TxnAnswer) GetWrite() *WriteAnswer {
+	if x != nil {
+		if x, ok := x.Is.(*TxnAnswer_Write); ok {
+			return x.Write
+		}
+	}
+	return nil
+}
+
+type isTxnAnswer_Is interface {
+	isTxnAnswer_Is()
+}
+
+type TxnAnswer_Error struct {
+	// Why a write was refused. For a get it is BUSY: the router had no memory for the value.
+	Error *ErrorDetail `protobuf:"bytes,1,opt,name=error,proto3,oneof"`
+}
+
+type TxnAnswer_Get struct {
+	Get *GetResponse `protobuf:"bytes,2,opt,name=get,proto3,oneof"`
+}
+
+type TxnAnswer_Write struct {
+	// Never holds an error.
+	Write *WriteAnswer `protobuf:"bytes,3,opt,name=write,proto3,oneof"`
+}
+
+func (*TxnAnswer_Error) isTxnAnswer_Is() {}
+
+func (*TxnAnswer_Get) isTxnAnswer_Is() {}
+
+func (*TxnAnswer_Write) isTxnAnswer_Is() {}
+
+type TxnResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All comparisons held, so the answers are those of then_ops.
+	Succeeded bool `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// False if the branch was rolled back. The answers then show the unchanged records.
+	Applied bool `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
+	// One for each operation of the branch.
+	Answers []*TxnAnswer `protobuf:"bytes,3,rep,name=answers,proto3" json:"answers,omitempty"`
+	// Unless applied: the index of the write that caused the rollback.
+	FailedOp      uint32 `protobuf:"varint,4,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnResponse) Reset() {
+	*x = TxnResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnResponse) ProtoMessage() {}
+
+func (x *TxnResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
+func (*TxnResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *TxnResponse) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *TxnResponse) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *TxnResponse) GetAnswers() []*TxnAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+func (x *TxnResponse) GetFailedOp() uint32 {
+	if x != nil {
+		return x.FailedOp
+	}
+	return 0
+}
+
 type ScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Inclusive; empty means from the first key. Not together with prefix.
@@ -2664,7 +3048,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +3060,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +3073,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{29}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -2759,7 +3143,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +3155,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +3168,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -2821,7 +3205,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +3217,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +3230,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -2896,7 +3280,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3292,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3305,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -2955,7 +3339,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3351,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3364,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -3045,7 +3429,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3441,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3454,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -3107,7 +3491,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3503,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3516,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -3167,7 +3551,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3179,7 +3563,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3192,7 +3576,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -3228,7 +3612,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3240,7 +3624,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3253,7 +3637,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -3295,7 +3679,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3691,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3704,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -3359,6 +3743,7 @@ type Request struct {
 	//	*Request_BatchWrite
 	//	*Request_DeletePage
 	//	*Request_Generic
+	//	*Request_Txn
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -3371,7 +3756,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3768,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3781,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Request) GetId() uint64 {
@@ -3535,6 +3920,15 @@ func (x *Request) GetGeneric() *GenericWrite {
 	return nil
 }
 
+func (x *Request) GetTxn() *TxnRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_Txn); ok {
+			return x.Txn
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -3601,6 +3995,10 @@ type Request_Generic struct {
 	Generic *GenericWrite `protobuf:"bytes,17,opt,name=generic,proto3,oneof"`
 }
 
+type Request_Txn struct {
+	Txn *TxnRequest `protobuf:"bytes,18,opt,name=txn,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -3625,6 +4023,8 @@ func (*Request_DeletePage) isRequest_Call() {}
 
 func (*Request_Generic) isRequest_Call() {}
 
+func (*Request_Txn) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -3647,6 +4047,7 @@ type Response struct {
 	//	*Response_BatchWrite
 	//	*Response_DeletePage
 	//	*Response_Generic
+	//	*Response_Txn
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3654,7 +4055,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +4067,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +4080,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Response) GetId() uint64 {
@@ -3820,6 +4221,15 @@ func (x *Response) GetGeneric() *GenericResult {
 	return nil
 }
 
+func (x *Response) GetTxn() *TxnResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_Txn); ok {
+			return x.Txn
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -3876,6 +4286,10 @@ type Response_Generic struct {
 	Generic *GenericResult `protobuf:"bytes,16,opt,name=generic,proto3,oneof"`
 }
 
+type Response_Txn struct {
+	Txn *TxnResponse `protobuf:"bytes,17,opt,name=txn,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -3902,6 +4316,8 @@ func (*Response_DeletePage) isResponse_Answer() {}
 
 func (*Response_Generic) isResponse_Answer() {}
 
+func (*Response_Txn) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -3911,7 +4327,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4339,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4352,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -3955,7 +4371,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4383,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4396,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -4004,7 +4420,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4432,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4445,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -4082,7 +4498,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4510,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4523,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -4346,7 +4762,31 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"d\n" +
 	"\x12BatchWriteResponse\x124\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.WriteAnswerR\aanswers\x12\x18\n" +
-	"\aapplied\x18\x02 \x01(\bR\aapplied\"\xe5\x01\n" +
+	"\aapplied\x18\x02 \x01(\bR\aapplied\"S\n" +
+	"\aCompare\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x126\n" +
+	"\tcondition\x18\x02 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\"j\n" +
+	"\x05TxnOp\x12-\n" +
+	"\x03get\x18\x01 \x01(\v2\x19.miruvor.kv.v1.GetRequestH\x00R\x03get\x12,\n" +
+	"\x05write\x18\x02 \x01(\v2\x14.miruvor.kv.v1.WriteH\x00R\x05writeB\x04\n" +
+	"\x02is\"\xbf\x01\n" +
+	"\n" +
+	"TxnRequest\x120\n" +
+	"\acompare\x18\x01 \x03(\v2\x16.miruvor.kv.v1.CompareR\acompare\x12/\n" +
+	"\bthen_ops\x18\x02 \x03(\v2\x14.miruvor.kv.v1.TxnOpR\athenOps\x12/\n" +
+	"\belse_ops\x18\x03 \x03(\v2\x14.miruvor.kv.v1.TxnOpR\aelseOps\x12\x1d\n" +
+	"\n" +
+	"non_atomic\x18\x04 \x01(\bR\tnonAtomic\"\xa9\x01\n" +
+	"\tTxnAnswer\x122\n" +
+	"\x05error\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
+	"\x03get\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x03get\x122\n" +
+	"\x05write\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.WriteAnswerH\x00R\x05writeB\x04\n" +
+	"\x02is\"\x96\x01\n" +
+	"\vTxnResponse\x12\x1c\n" +
+	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x18\n" +
+	"\aapplied\x18\x02 \x01(\bR\aapplied\x122\n" +
+	"\aanswers\x18\x03 \x03(\v2\x18.miruvor.kv.v1.TxnAnswerR\aanswers\x12\x1b\n" +
+	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"\xe5\x01\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -4396,7 +4836,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x9f\a\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xce\a\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -4416,10 +4856,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"batchWrite\x12C\n" +
 	"\vdelete_page\x18\x0f \x01(\v2 .miruvor.kv.v1.DeletePageRequestH\x00R\n" +
 	"deletePage\x127\n" +
-	"\ageneric\x18\x11 \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\ageneric\x120\n" +
+	"\ageneric\x18\x11 \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\ageneric\x12-\n" +
+	"\x03txn\x18\x12 \x01(\v2\x19.miruvor.kv.v1.TxnRequestH\x00R\x03txn\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\xd6\x06\n" +
+	"\x04call\"\x86\a\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -4438,7 +4879,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"batchWrite\x12D\n" +
 	"\vdelete_page\x18\x0f \x01(\v2!.miruvor.kv.v1.DeletePageResponseH\x00R\n" +
 	"deletePage\x128\n" +
-	"\ageneric\x18\x10 \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\agenericB\b\n" +
+	"\ageneric\x18\x10 \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\ageneric\x12.\n" +
+	"\x03txn\x18\x11 \x01(\v2\x1a.miruvor.kv.v1.TxnResponseH\x00R\x03txnB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -4506,7 +4948,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xcd\a\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8b\b\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -4518,7 +4960,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06Expire\x12\x1c.miruvor.kv.v1.ExpireRequest\x1a\x1d.miruvor.kv.v1.ExpireResponse\x12K\n" +
 	"\bBatchGet\x12\x1e.miruvor.kv.v1.BatchGetRequest\x1a\x1f.miruvor.kv.v1.BatchGetResponse\x12Q\n" +
 	"\n" +
-	"BatchWrite\x12 .miruvor.kv.v1.BatchWriteRequest\x1a!.miruvor.kv.v1.BatchWriteResponse\x12A\n" +
+	"BatchWrite\x12 .miruvor.kv.v1.BatchWriteRequest\x1a!.miruvor.kv.v1.BatchWriteResponse\x12<\n" +
+	"\x03Txn\x12\x19.miruvor.kv.v1.TxnRequest\x1a\x1a.miruvor.kv.v1.TxnResponse\x12A\n" +
 	"\x04Scan\x12\x1a.miruvor.kv.v1.ScanRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12V\n" +
 	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
@@ -4538,7 +4981,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(Kind)(0),                      // 1: miruvor.kv.v1.Kind
@@ -4572,141 +5015,160 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*WriteAnswer)(nil),            // 29: miruvor.kv.v1.WriteAnswer
 	(*BatchWriteRequest)(nil),      // 30: miruvor.kv.v1.BatchWriteRequest
 	(*BatchWriteResponse)(nil),     // 31: miruvor.kv.v1.BatchWriteResponse
-	(*ScanRequest)(nil),            // 32: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 33: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 34: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 35: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 36: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 37: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 38: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 39: miruvor.kv.v1.DeletePageResponse
-	(*Session)(nil),                // 40: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 41: miruvor.kv.v1.Target
-	(*Request)(nil),                // 42: miruvor.kv.v1.Request
-	(*Response)(nil),               // 43: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 44: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 45: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 46: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 47: miruvor.kv.v1.ErrorDetail
-	(*metapb.Epoch)(nil),           // 48: miruvor.meta.v1.Epoch
+	(*Compare)(nil),                // 32: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 33: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 34: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 35: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 36: miruvor.kv.v1.TxnResponse
+	(*ScanRequest)(nil),            // 37: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 38: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 39: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 40: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 41: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 42: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 43: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 44: miruvor.kv.v1.DeletePageResponse
+	(*Session)(nil),                // 45: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 46: miruvor.kv.v1.Target
+	(*Request)(nil),                // 47: miruvor.kv.v1.Request
+	(*Response)(nil),               // 48: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 49: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 50: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 51: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 52: miruvor.kv.v1.ErrorDetail
+	(*metapb.Epoch)(nil),           // 53: miruvor.meta.v1.Epoch
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
-	5,  // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	3,  // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	4,  // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	6,  // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,  // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,  // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,  // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,  // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,  // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	4,  // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	0,  // 15: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	3,  // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,  // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,  // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	25, // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	8,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	47, // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	3,  // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	4,  // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	6,  // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	9,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	11, // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13, // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	15, // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	19, // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21, // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	26, // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	47, // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10, // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	12, // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14, // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	16, // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	20, // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22, // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	27, // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	28, // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	29, // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	5,  // 44: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,  // 45: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	40, // 46: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	5,  // 47: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,  // 48: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	48, // 49: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	41, // 50: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	7,  // 51: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	9,  // 52: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	11, // 53: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13, // 54: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	36, // 55: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	15, // 56: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 57: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	19, // 58: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21, // 59: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	30, // 60: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	38, // 61: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	26, // 62: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	40, // 63: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	47, // 64: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	8,  // 65: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	10, // 66: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	12, // 67: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14, // 68: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	37, // 69: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	16, // 70: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 71: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	20, // 72: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22, // 73: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	31, // 74: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	39, // 75: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	27, // 76: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	42, // 77: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	43, // 78: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	1,  // 79: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	2,  // 80: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	46, // 81: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	48, // 82: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	7,  // 83: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	9,  // 84: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	11, // 85: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	13, // 86: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	15, // 87: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	17, // 88: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	19, // 89: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	21, // 90: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	23, // 91: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	30, // 92: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	32, // 93: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	34, // 94: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	44, // 95: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	44, // 96: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	8,  // 97: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	10, // 98: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	12, // 99: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	14, // 100: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	16, // 101: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	18, // 102: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	20, // 103: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	22, // 104: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	24, // 105: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	31, // 106: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	33, // 107: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	35, // 108: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	45, // 109: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	45, // 110: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	97, // [97:111] is the sub-list for method output_type
-	83, // [83:97] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	5,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	3,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	4,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	6,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	3,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	3,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	3,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	3,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	3,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	4,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	0,   // 15: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
+	3,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	25,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	8,   // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	52,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	3,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	4,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	6,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	11,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	13,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	15,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	17,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	19,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	21,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	26,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	52,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	12,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	14,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	16,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	18,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	20,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	22,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	27,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	28,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	29,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	3,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	7,   // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	28,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	32,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	33,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	33,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	52,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	8,   // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	29,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	35,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	5,   // 54: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	6,   // 55: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	45,  // 56: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	5,   // 57: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	6,   // 58: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	53,  // 59: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	46,  // 60: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	7,   // 61: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	9,   // 62: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	11,  // 63: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	13,  // 64: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	41,  // 65: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	15,  // 66: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	17,  // 67: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	19,  // 68: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	21,  // 69: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	30,  // 70: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	43,  // 71: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	26,  // 72: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	34,  // 73: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	45,  // 74: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	52,  // 75: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	8,   // 76: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	10,  // 77: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	12,  // 78: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	14,  // 79: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	42,  // 80: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	16,  // 81: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	18,  // 82: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	20,  // 83: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	22,  // 84: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	31,  // 85: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 86: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	27,  // 87: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	36,  // 88: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	47,  // 89: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	48,  // 90: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	1,   // 91: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	2,   // 92: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	51,  // 93: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	53,  // 94: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	7,   // 95: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	9,   // 96: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	11,  // 97: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	13,  // 98: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	15,  // 99: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	17,  // 100: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	19,  // 101: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	21,  // 102: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	23,  // 103: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	30,  // 104: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	34,  // 105: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	37,  // 106: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	39,  // 107: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	49,  // 108: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	49,  // 109: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	8,   // 110: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	10,  // 111: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	12,  // 112: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	14,  // 113: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	16,  // 114: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	18,  // 115: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	20,  // 116: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	22,  // 117: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	24,  // 118: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	31,  // 119: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	36,  // 120: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	38,  // 121: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	40,  // 122: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	50,  // 123: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	50,  // 124: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	110, // [110:125] is the sub-list for method output_type
+	95,  // [95:110] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -4751,7 +5213,16 @@ func file_kvpb_kv_proto_init() {
 		(*WriteAnswer_Expire)(nil),
 		(*WriteAnswer_Generic)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[39].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[30].OneofWrappers = []any{
+		(*TxnOp_Get)(nil),
+		(*TxnOp_Write)(nil),
+	}
+	file_kvpb_kv_proto_msgTypes[32].OneofWrappers = []any{
+		(*TxnAnswer_Error)(nil),
+		(*TxnAnswer_Get)(nil),
+		(*TxnAnswer_Write)(nil),
+	}
+	file_kvpb_kv_proto_msgTypes[44].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -4764,8 +5235,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_BatchWrite)(nil),
 		(*Request_DeletePage)(nil),
 		(*Request_Generic)(nil),
+		(*Request_Txn)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[40].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[45].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -4779,6 +5251,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_BatchWrite)(nil),
 		(*Response_DeletePage)(nil),
 		(*Response_Generic)(nil),
+		(*Response_Txn)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4786,7 +5259,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   45,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

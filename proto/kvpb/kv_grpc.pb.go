@@ -31,6 +31,7 @@ const (
 	KV_Expire_FullMethodName         = "/miruvor.kv.v1.KV/Expire"
 	KV_BatchGet_FullMethodName       = "/miruvor.kv.v1.KV/BatchGet"
 	KV_BatchWrite_FullMethodName     = "/miruvor.kv.v1.KV/BatchWrite"
+	KV_Txn_FullMethodName            = "/miruvor.kv.v1.KV/Txn"
 	KV_Scan_FullMethodName           = "/miruvor.kv.v1.KV/Scan"
 	KV_DeleteRange_FullMethodName    = "/miruvor.kv.v1.KV/DeleteRange"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
@@ -58,6 +59,8 @@ type KVClient interface {
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(ctx context.Context, in *BatchWriteRequest, opts ...grpc.CallOption) (*BatchWriteResponse, error)
+	// Compares, reads and writes keys of one {tag} in one step. Needs feature level 3.
+	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
@@ -176,6 +179,16 @@ func (c *kVClient) BatchWrite(ctx context.Context, in *BatchWriteRequest, opts .
 	return out, nil
 }
 
+func (c *kVClient) Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TxnResponse)
+	err := c.cc.Invoke(ctx, KV_Txn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[0], KV_Scan_FullMethodName, cOpts...)
@@ -249,6 +262,8 @@ type KVServer interface {
 	BatchGet(context.Context, *BatchGetRequest) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(context.Context, *BatchWriteRequest) (*BatchWriteResponse, error)
+	// Compares, reads and writes keys of one {tag} in one step. Needs feature level 3.
+	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
@@ -296,6 +311,9 @@ func (UnimplementedKVServer) BatchGet(context.Context, *BatchGetRequest) (*Batch
 }
 func (UnimplementedKVServer) BatchWrite(context.Context, *BatchWriteRequest) (*BatchWriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BatchWrite not implemented")
+}
+func (UnimplementedKVServer) Txn(context.Context, *TxnRequest) (*TxnResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Txn not implemented")
 }
 func (UnimplementedKVServer) Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error {
 	return status.Error(codes.Unimplemented, "method Scan not implemented")
@@ -507,6 +525,24 @@ func _KV_BatchWrite_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Txn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TxnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Txn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Txn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Txn(ctx, req.(*TxnRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Scan_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ScanRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -582,6 +618,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "BatchWrite",
 			Handler:    _KV_BatchWrite_Handler,
+		},
+		{
+			MethodName: "Txn",
+			Handler:    _KV_Txn_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

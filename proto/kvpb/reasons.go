@@ -96,7 +96,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CROSS_SHARD, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "CROSSSLOT", NoRetry,
-		"The keys of an atomic batch lie in several shards; nothing was written.",
+		"The keys of an atomic batch lie in several shards, or those of a transaction have different tags; nothing was written.",
 		"Give the keys one {tag}: keys with the same tag share a shard.",
 	},
 	{

@@ -97,6 +97,8 @@ func (c *Cluster) do(s *shard, r *kvpb.Request) *kvpb.Response {
 		return c.increment(s, call.Increment)
 	case *kvpb.Request_BatchWrite:
 		return c.batch(s, call.BatchWrite)
+	case *kvpb.Request_Txn:
+		return c.txn(s, call.Txn)
 	case *kvpb.Request_DeletePage:
 		return c.deletePage(s, call.DeletePage)
 	}
@@ -139,7 +141,7 @@ func (c *Cluster) increment(s *shard, r *kvpb.IncrementRequest) *kvpb.Response {
 	c.applied[string(r.Key)]++
 	n += r.Delta
 	s.rows.Set(string(r.Key), row{strconv.AppendInt(nil, n, 10), old.version + 1})
-	return &kvpb.Response{Answer: &kvpb.Response_Increment{Increment: &kvpb.IncrementResponse{Value: n, Version: old.version + 1}}}
+	return &kvpb.Response{Answer: &kvpb.Response_Increment{Increment: &kvpb.IncrementResponse{Applied: true, Value: n, Version: old.version + 1}}}
 }
 
 // batch knows puts and deletes. An atomic one is done only if every condition

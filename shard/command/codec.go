@@ -27,6 +27,7 @@ import (
 //	  valueOnly: length, value         numberAndValue: number, length, value
 //	  signedNumber: number (zigzag)    whenOnly: when (u8)
 //	  fenceOnly: term, number          writesOnly: count, and as many commands
+//	  numberAndWrites: number, count, and as many commands
 //	IfVersion: version                 IfValue: length, value
 //	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
@@ -34,7 +35,7 @@ import (
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the newest format.
-	Format = 3
+	Format = 4
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
@@ -91,6 +92,9 @@ func (c *Command) AppendTo(b []byte) []byte {
 		b = appendBytes(binary.AppendUvarint(b, uint64(c.Number)), c.Value)
 	case whenOnly:
 		b = append(b, byte(c.When))
+	case numberAndWrites:
+		b = binary.AppendUvarint(b, uint64(c.Number))
+		fallthrough
 	case writesOnly:
 		b = binary.AppendUvarint(b, uint64(len(c.Writes)))
 		for i := range c.Writes {
@@ -230,6 +234,9 @@ func (d *Decoder) command(c *Command) {
 		c.Number, c.Value = int64(d.uvarint()), d.bytes()
 	case whenOnly:
 		c.When = When(d.byte())
+	case numberAndWrites:
+		c.Number = int64(d.uvarint())
+		fallthrough
 	case writesOnly:
 		d.writes(c)
 	}
@@ -249,7 +256,7 @@ func (d *Decoder) command(c *Command) {
 	}
 }
 
-// writes decodes the commands of a batch. It rejects a nested batch without recursing.
+// writes decodes the commands of a Batch or Txn. It rejects nesting without recursing.
 func (d *Decoder) writes(c *Command) {
 	n := d.uvarint()
 	if n > MaxBatch || n > uint64(len(d.rest)) {
@@ -258,7 +265,7 @@ func (d *Decoder) writes(c *Command) {
 	}
 	c.Writes = make([]Command, n)
 	for i := range c.Writes {
-		if len(d.rest) > 0 && Kind(d.rest[0]) == Batch {
+		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]) == Txn) {
 			d.fail("a batch in a batch")
 		}
 		if d.err != nil {

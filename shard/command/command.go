@@ -20,11 +20,13 @@ const (
 	MaxValue = 4 << 20
 	// MaxNumber bounds the text that IncrementFloat adds.
 	MaxNumber = 1 << 10
-	// MaxBatch and MaxBatchBytes bound the writes of a Batch.
+	// MaxBatch and MaxBatchBytes bound the writes of a Batch, and the parts of a Txn.
 	MaxBatch      = 1024
 	MaxBatchBytes = 8 << 20
-	// MaxOutput bounds the value bytes that a Batch writes. Once an entry reaches it, its remaining
-	// MayAmplify commands are refused and must be retried.
+	// MaxTxnReturned bounds the value bytes that a Txn returns.
+	MaxTxnReturned = 8 << 20
+	// MaxOutput bounds the value bytes that a Batch or Txn writes. Once an entry reaches it, its
+	// remaining MayAmplify commands are refused and must be retried.
 	MaxOutput = 128 << 20
 	// MaxDeletes bounds what one DeleteRange removes.
 	MaxDeletes = 1024
@@ -115,11 +117,11 @@ type Session struct {
 	FirstSent uint64
 }
 
-// Command is one mutation, of one key but for Batch, DeleteRange, RaiseFence,
+// Command is one mutation, of one key but for Batch, Txn, DeleteRange, RaiseFence,
 // Tick and RaiseLevel.
 type Command struct {
 	Kind           Kind
-	Atomic         bool // of a Batch
+	Atomic         bool // of a Batch or Txn
 	ReturnPrevious bool
 	When           When
 	Key            []byte

@@ -44,6 +44,12 @@ const (
 	// otherwise. Bit 0 is the highest of the first byte; a short value grows with
 	// zeros. The outcome's Number is the old bit.
 	SetBit
+	// Txn runs one of two branches, depending on its comparisons (T1). See Parts.
+	Txn
+	// Compare tests Condition on Key, inside a Txn.
+	Compare
+	// Read returns the record of Key, inside a Txn; its value only with ReturnPrevious.
+	Read
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -69,6 +75,9 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Tick:           {level: level.First},
 	RaiseLevel:     {level: level.Replicated, operands: signedNumber},
 	SetBit:         {level: level.Replicated, name: "set_bit", operands: numberAndValue, rewrites: true, perByte: 8},
+	Txn:            {level: level.Transactions, operands: numberAndWrites, rewrites: true},
+	Compare:        {level: level.Transactions},
+	Read:           {level: level.Transactions},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -81,6 +90,7 @@ const (
 	whenOnly
 	fenceOnly
 	writesOnly
+	numberAndWrites
 )
 
 // Name labels a client's write of one key in metrics and logs. Other kinds have none.

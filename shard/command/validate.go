@@ -41,6 +41,10 @@ func (c *Command) checkKey() error {
 	switch c.Kind {
 	case Tick, Batch:
 		return nil
+	case Txn:
+		return c.checkTxn()
+	case Compare, Read:
+		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:
 		return c.checkRaiseLevel()
 	case RaiseFence:
@@ -91,7 +95,7 @@ func (c *Command) checkCondition() error {
 		return tooLarge("value of the condition", len(c.Condition.Value), MaxValue)
 	case c.Kind == Reap && guard != IfVersion:
 		return fmt.Errorf("a Reap needs a version condition")
-	case guard != Unguarded && (c.Kind == Batch || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
+	case guard != Unguarded && (c.Kind == Batch || c.Kind == Txn || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
 		return fmt.Errorf("only single-key writes can have a condition")
 	}
 	return nil
@@ -118,7 +122,7 @@ func (c *Command) checkWrites() error {
 	bytes := 0
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		if w.Kind == Batch || w.Kind == DeleteRange || w.Kind == RaiseFence || w.Kind == Tick || w.Boundary() || w.Session != (Session{}) {
+		if w.Kind.Name() == "" && w.Kind != Reap || w.Session != (Session{}) {
 			return fmt.Errorf("write %d: a batch holds only single-key writes without their own session", i)
 		}
 		if err := w.Validate(); err != nil {

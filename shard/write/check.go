@@ -17,7 +17,6 @@ func (w *Write) Check() *kvpb.ErrorDetail {
 	var c command.Command
 	w.fill(&c)
 	timed := c.Expiry.Lifetime == command.For || c.Expiry.Lifetime == command.Until
-	compares := c.Condition.Guard == command.IfVersion || c.Condition.Guard == command.IfValue
 	switch err := c.Validate(); {
 	case err != nil:
 		return Refusal(err)
@@ -25,10 +24,19 @@ func (w *Write) Check() *kvpb.ErrorDetail {
 		return invalid("the expiry is missing: give ttl_ms, at_ms or never")
 	case w.Expiry != nil && !timed && !w.Expiry.GetKeep() && !w.Expiry.GetNever():
 		return invalid("the expiry is empty: give ttl_ms from 1, at_ms, keep=true or never=true, or leave it out")
-	case w.Condition != nil && !compares && !w.Condition.GetAbsent() && !w.Condition.GetPresent():
+	case w.Condition != nil && isEmpty(w.Condition):
 		return invalid("the condition is empty: give absent=true, present=true, a version or a value, or leave it out")
 	}
 	return nil
+}
+
+// isEmpty reports whether a condition tests nothing, as absent=false does.
+func isEmpty(c *kvpb.Condition) bool {
+	switch c.GetIs().(type) {
+	case *kvpb.Condition_Version, *kvpb.Condition_Value:
+		return false
+	}
+	return !c.GetAbsent() && !c.GetPresent()
 }
 
 // CheckBatch checks a batch as a whole, before it is split by shard.

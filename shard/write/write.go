@@ -53,6 +53,8 @@ func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 	case *kvpb.Request_DeletePage:
 		page := call.DeletePage
 		return command.Command{Kind: command.DeleteRange, Key: page.Start, Value: page.End, Number: int64(page.Limit)}, true
+	case *kvpb.Request_Txn:
+		return txnCommand(call.Txn)
 	case *kvpb.Request_BatchWrite:
 		batch := call.BatchWrite
 		c = command.Command{Kind: command.Batch, Atomic: batch.Atomic, Writes: make([]command.Command, len(batch.Writes))}

@@ -10,10 +10,10 @@ import (
 func TestTheLevelIsShownWithItsNextStep(t *testing.T) {
 	for want, status := range map[string]*pdpb.LevelStatus{
 		"placement driver a:1 supports only level 1: upgrade it\nRollback: possible": nil,
-		"store 2 is old: upgrade it\nRollback: possible":                             {Level: 1, NewestLevel: 2, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}}},
-		"raised in 1m30s":             {Level: 1, NewestLevel: 2, RaiseInMs: 90_400},
-		"Shards below this level: 3.": {Level: 2, NewestLevel: 2, ShardsBehind: 3},
-		"only by restoring a backup":  {Level: 2, NewestLevel: 2},
+		"store 2 is old: upgrade it\nRollback: possible":                             {Level: 1, NewestLevel: 3, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}}},
+		"raised in 1m30s":             {Level: 1, NewestLevel: 3, RaiseInMs: 90_400},
+		"Shards below this level: 3.": {Level: 3, NewestLevel: 3, ShardsBehind: 3},
+		"only by restoring a backup":  {Level: 3, NewestLevel: 3},
 	} {
 		var out strings.Builder
 		viewLevel(&pdpb.ClusterStatusResponse{PdLeader: "a:1", Level: status}).show(&out)

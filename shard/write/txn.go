@@ -1,0 +1,168 @@
+package write
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// ToTxn wraps the message of a get or a single-key write as an operation of a transaction.
+func ToTxn(r *kvpb.Request) *kvpb.TxnOp {
+	if get := r.GetGet(); get != nil {
+		return &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: get}}
+	}
+	return &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: ToBatch(r)}}
+}
+
+// FromTxn wraps an answer from a transaction as a response.
+func FromTxn(a *kvpb.TxnAnswer) *kvpb.Response {
+	switch is := a.GetIs().(type) {
+	case *kvpb.TxnAnswer_Error:
+		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: is.Error}}
+	case *kvpb.TxnAnswer_Get:
+		return &kvpb.Response{Answer: &kvpb.Response_Get{Get: is.Get}}
+	}
+	return FromBatch(a.GetWrite())
+}
+
+// TxnKeys yields the key of each comparison and of each operation of both branches, and whether
+// it may be written.
+func TxnKeys(r *kvpb.TxnRequest) iter.Seq2[[]byte, bool] {
+	return func(yield func([]byte, bool) bool) {
+		for _, c := range r.GetCompare() {
+			if !yield(c.GetKey(), false) {
+				return
+			}
+		}
+		for _, branch := range [...][]*kvpb.TxnOp{r.GetThenOps(), r.GetElseOps()} {
+			for _, op := range branch {
+				if w := ofTxnOp(op); !yield(w.Key, w.Op != command.Read) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// TxnKey returns the first key of a transaction, by which it is routed.
+func TxnKey(r *kvpb.TxnRequest) []byte {
+	for key := range TxnKeys(r) {
+		return key
+	}
+	return nil
+}
+
+// TxnWrites reports whether either branch has a write.
+func TxnWrites(r *kvpb.TxnRequest) bool {
+	for _, written := range TxnKeys(r) {
+		if written {
+			return true
+		}
+	}
+	return false
+}
+
+// Branch returns the operations that a response answers.
+func Branch(r *kvpb.TxnRequest, got *kvpb.TxnResponse) []*kvpb.TxnOp {
+	if got.GetSucceeded() {
+		return r.GetThenOps()
+	}
+	return r.GetElseOps()
+}
+
+// CheckTxn refuses a transaction that is incomplete, exceeds a limit (T1) or has keys of several
+// hashes (T2).
+func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
+	if err := command.CheckTxn(countParts(r), r.SizeVT()); err != nil {
+		return Refusal(err)
+	}
+	if d := checkEach("compare", r.Compare, checkCompare); d != nil {
+		return d
+	}
+	if d := checkEach("then", r.ThenOps, checkTxnOp); d != nil {
+		return d
+	}
+	if d := checkEach("else", r.ElseOps, checkTxnOp); d != nil {
+		return d
+	}
+	first := TxnKey(r)
+	hash := partition.Of(first)
+	for key := range TxnKeys(r) {
+		if partition.Of(key) != hash {
+			return kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
+				"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", first, key)
+		}
+	}
+	return nil
+}
+
+func countParts(r *kvpb.TxnRequest) int {
+	return len(r.GetCompare()) + len(r.GetThenOps()) + len(r.GetElseOps())
+}
+
+func checkEach[T any](list string, parts []T, check func(T) *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	for i, part := range parts {
+		if d := check(part); d != nil {
+			d.Message = fmt.Sprintf("%s[%d] of the transaction: %s", list, i, d.Message)
+			return d
+		}
+	}
+	return nil
+}
+
+func checkCompare(compare *kvpb.Compare) *kvpb.ErrorDetail {
+	if isEmpty(compare.GetCondition()) {
+		return invalid("the condition is empty: give absent=true, present=true, a version or a value")
+	}
+	c := compareCommand(compare)
+	return Refusal(c.ValidateInTxn())
+}
+
+func checkTxnOp(op *kvpb.TxnOp) *kvpb.ErrorDetail {
+	switch w := ofTxnOp(op); {
+	case w.Op != command.Read:
+		return w.Check()
+	case op.GetGet().Stale != nil:
+		return invalid("a read in a transaction cannot be stale")
+	default:
+		return Refusal(command.CheckKey(w.Key))
+	}
+}
+
+func ofTxnOp(op *kvpb.TxnOp) Write {
+	if get := op.GetGet(); get != nil {
+		return Write{Op: command.Read, Key: get.Key, ReturnPrevious: !get.OmitValue}
+	}
+	return Of(op.GetWrite())
+}
+
+func compareCommand(compare *kvpb.Compare) (c command.Command) {
+	w := Write{Op: command.Compare, Key: compare.GetKey(), Condition: compare.GetCondition()}
+	w.fill(&c)
+	return c
+}
+
+func txnCommand(r *kvpb.TxnRequest) (c command.Command, ok bool) {
+	c = command.Command{
+		Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(len(r.GetCompare()) + len(r.GetThenOps())),
+		Writes: make([]command.Command, 0, countParts(r)),
+	}
+	for _, compare := range r.GetCompare() {
+		c.Writes = append(c.Writes, compareCommand(compare))
+	}
+	for _, branch := range [...][]*kvpb.TxnOp{r.GetThenOps(), r.GetElseOps()} {
+		for _, op := range branch {
+			w := ofTxnOp(op)
+			if w.Op == 0 {
+				return c, false
+			}
+			var part command.Command
+			w.fill(&part)
+			c.Writes = append(c.Writes, part)
+		}
+	}
+	return c, true
+}
