@@ -197,7 +197,7 @@ func (n *Node) serve(ctx context.Context) error {
 }
 
 func (n *Node) listenAndServe() {
-	creds, _ := n.config.TLS.Server() // the files were read by join
+	creds, _ := n.config.TLS.InternalServer() // the files were read by join
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.transport.Register(n.hops)

@@ -38,8 +38,8 @@ type service struct {
 func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server {
 	g := grpc.NewServer(
 		grpc.Creds(creds),
-		grpc.ChainUnaryInterceptor(s.forward.unary, s.checkUnary),
-		grpc.ChainStreamInterceptor(s.forward.stream, s.checkStream),
+		grpc.ChainUnaryInterceptor(s.internalUnary, s.forward.unary, s.checkUnary),
+		grpc.ChainStreamInterceptor(s.internalStream, s.forward.stream, s.checkStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		// Streams whose other end vanished must not keep it listed.

@@ -15,7 +15,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	if r.config.HTTPAddr == Off {
 		return nil
 	}
-	encryption, err := r.config.TLS.ServerConfig()
+	encryption, err := r.config.TLS.ServerConfig("h2", "http/1.1")
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,7 @@ type options struct {
 	common              Common
 	config              *flagconfig.Loader
 	printConfig         bool
+	tlsClientAuth       string
 	pidFile             string
 	cores               uint
 	logLevel, logFormat string
@@ -111,9 +112,7 @@ func (d Daemon) version() string {
 }
 
 func (o *options) flags(f *pflag.FlagSet) {
-	f.StringVar(&o.common.TLS.Cert, "tls-cert", "", "PEM `file` of this process's certificate")
-	f.StringVar(&o.common.TLS.Key, "tls-key", "", "PEM `file` of its key")
-	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the CA that signed the certificates of peers and clients")
+	o.tlsFlags(f)
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
@@ -152,6 +151,9 @@ func (o *options) run(cmd *cobra.Command, d Daemon) error {
 	// After tune: a signal caught before the program is re-executed would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // later signals have their usual effect
+	if err := o.openTLS(ctx, flags); err != nil {
+		return err
+	}
 	runner, err := d.Start(o.common)
 	if err != nil {
 		return err

@@ -1,35 +1,48 @@
-// Package tlsconfig turns certificate files into gRPC transport credentials.
+// Package tlsconfig turns certificate files into TLS settings that follow the files (reload.go),
+// checks them (check.go), and identifies peers (peer.go).
 //
-// All processes of a cluster trust one authority. Without files a connection
-// is not encrypted; that is the default, for all processes listen on the
-// loopback interface by default.
+// Without files a connection is not encrypted. That is the default, because all processes listen
+// on the loopback interface by default.
 package tlsconfig
 
 import (
-	"bytes"
+	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
-	"os"
+	"net"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Files names PEM files. All empty means no encryption.
+// Files names PEM files and says which peers are accepted. No files means no encryption.
 type Files struct {
 	Cert string // this process's certificate, with its chain
 	Key  string // the key of Cert
-	CA   string // the authority that others' certificates must come from
+	CA   string // the authorities that others' certificates must come from
+
+	// RequireRole accepts only node certificates on internal ports, and from servers.
+	RequireRole bool
+	// ClientCertOptional admits clients without a certificate, except on internal ports.
+	ClientCertOptional bool
+
+	shared *reloader // set by Open
 }
 
 // Enabled reports whether connections are encrypted.
-func (f Files) Enabled() bool { return f != Files{} }
+func (f Files) Enabled() bool { return f.Cert != "" || f.Key != "" || f.CA != "" }
 
-// Server returns what a gRPC server needs.
+// Server returns the gRPC credentials of a port that clients use.
 func (f Files) Server() (credentials.TransportCredentials, error) {
-	config, err := f.ServerConfig()
+	return serverCredentials(f.ServerConfig())
+}
+
+// InternalServer returns the gRPC credentials of a port that only the cluster's processes use.
+func (f Files) InternalServer() (credentials.TransportCredentials, error) {
+	return serverCredentials(f.serverConfig(&tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, VerifyConnection: f.verifyRole}))
+}
+
+func serverCredentials(config *tls.Config, err error) (credentials.TransportCredentials, error) {
 	switch {
 	case err != nil:
 		return nil, err
@@ -39,28 +52,38 @@ func (f Files) Server() (credentials.TransportCredentials, error) {
 	return credentials.NewTLS(config), nil
 }
 
-// ServerConfig returns what any server needs, from Cert and Key: nil if nothing
-// is to be encrypted. With CA it also asks every client for a certificate of
-// that authority.
-func (f Files) ServerConfig() (*tls.Config, error) {
-	if !f.Enabled() {
+// ServerConfig returns the settings of a port that clients use, nil if nothing is to be
+// encrypted. It offers the given ALPN protocols.
+func (f Files) ServerConfig(protocols ...string) (*tls.Config, error) {
+	base := &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols}
+	if f.ClientCertOptional {
+		base.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	return f.serverConfig(base)
+}
+
+var errNoCertificate = errors.New("tls: a server needs a certificate: set --tls-cert and --tls-key")
+
+// serverConfig completes base with the current files at each handshake.
+func (f Files) serverConfig(base *tls.Config) (*tls.Config, error) {
+	switch {
+	case !f.Enabled():
 		return nil, nil
+	case f.Cert == "":
+		return nil, errNoCertificate
+	case f.CA == "":
+		base.ClientAuth = tls.NoClientCert
 	}
-	if f.Cert == "" {
-		return nil, errors.New("tls: a server needs a certificate: set --tls-cert and --tls-key")
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if err := f.addCertificate(config); err != nil {
+	base.MinVersion = tls.VersionTLS12
+	r, err := f.reloader()
+	if err != nil {
 		return nil, err
 	}
-	if f.CA != "" {
-		pool, err := f.authority()
-		if err != nil {
-			return nil, err
-		}
-		config.ClientCAs, config.ClientAuth = pool, tls.RequireAndVerifyClientCert
-	}
-	return config, nil
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config, c := base.Clone(), r.latest()
+		config.Certificates, config.ClientCAs = []tls.Certificate{c.pair}, c.roots
+		return config, nil
+	}}, nil
 }
 
 // Client returns what a client needs. Without CA it trusts the authorities of
@@ -69,65 +92,29 @@ func (f Files) Client() (credentials.TransportCredentials, error) {
 	if !f.Enabled() {
 		return insecure.NewCredentials(), nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if err := f.addCertificate(config); err != nil {
+	r, err := f.reloader()
+	if err != nil {
 		return nil, err
 	}
-	if f.CA != "" {
-		pool, err := f.authority()
-		if err != nil {
-			return nil, err
-		}
-		config.RootCAs = pool
-	}
-	return credentials.NewTLS(config), nil
+	return clientCredentials{credentials.NewTLS(nil), r, f.verifyRole}, nil
 }
 
-func (f Files) addCertificate(config *tls.Config) error {
-	if f.Cert == "" && f.Key == "" {
-		return nil
-	}
-	if f.Cert == "" || f.Key == "" {
-		return errors.New("tls: --tls-cert and --tls-key go together: set both or neither")
-	}
-	pair, err := f.keyPair()
-	if err != nil {
-		return fmt.Errorf("tls: load certificate %s with key %s: %w", f.Cert, f.Key, err)
-	}
-	config.Certificates = []tls.Certificate{pair}
-	return nil
+// clientCredentials builds a tls.Config for each connection, because RootCAs has no callback.
+type clientCredentials struct {
+	credentials.TransportCredentials
+
+	files  *reloader
+	verify func(tls.ConnectionState) error
 }
 
-func (f Files) keyPair() (tls.Certificate, error) {
-	cert, err := readPEM(f.Cert)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	key, err := readPEM(f.Key)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	return tls.X509KeyPair(cert, key)
-}
+func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
 
-func (f Files) authority() (*x509.CertPool, error) {
-	pem, err := readPEM(f.CA)
-	if err != nil {
-		return nil, fmt.Errorf("tls: read the authority of --tls-ca: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("tls: %s (--tls-ca) holds no PEM certificate", f.CA)
-	}
-	return pool, nil
-}
-
-// readPEM refuses a file with a block that encoding/pem would silently skip. It
-// does not repair the text, because etcd reads the same files by itself.
-func readPEM(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
-	if bytes.Contains(text, []byte("\ufeff-----BEGIN")) || bytes.Contains(text, []byte("-\x00B\x00E\x00G\x00I\x00N")) {
-		return nil, fmt.Errorf("%s has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark", path)
-	}
-	return text, err
+func (c clientCredentials) ClientHandshake(ctx context.Context, server string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	latest := c.files.latest()
+	return credentials.NewTLS(&tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: latest.roots, VerifyConnection: c.verify,
+		// The field Certificates would withhold one that the server does not trust, and the client
+		// would silently become anonymous.
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &latest.pair, nil },
+	}).ClientHandshake(ctx, server, raw)
 }

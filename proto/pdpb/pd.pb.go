@@ -153,8 +153,10 @@ type DiscoverRequest struct {
 	// Placement drivers of other clusters that the calling store or router has
 	// found among its --pd addresses.
 	ForeignDrivers []*ForeignDriver `protobuf:"bytes,40,rep,name=foreign_drivers,json=foreignDrivers,proto3" json:"foreign_drivers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What is wrong with the certificate files of the calling store, router or placement driver.
+	CertificateIssues []*Finding `protobuf:"bytes,70,rep,name=certificate_issues,json=certificateIssues,proto3" json:"certificate_issues,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiscoverRequest) Reset() {
@@ -190,6 +192,13 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 func (x *DiscoverRequest) GetForeignDrivers() []*ForeignDriver {
 	if x != nil {
 		return x.ForeignDrivers
+	}
+	return nil
+}
+
+func (x *DiscoverRequest) GetCertificateIssues() []*Finding {
+	if x != nil {
+		return x.CertificateIssues
 	}
 	return nil
 }
@@ -3542,9 +3551,10 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\"X\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\"\x9f\x01\n" +
 	"\x0fDiscoverRequest\x12E\n" +
-	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\"=\n" +
+	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\x12E\n" +
+	"\x12certificate_issues\x18F \x03(\v2\x16.miruvor.pd.v1.FindingR\x11certificateIssues\"=\n" +
 	"\rForeignDriver\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x04R\acluster\"u\n" +
@@ -3919,89 +3929,90 @@ var file_pdpb_pd_proto_goTypes = []any{
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	3,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	33, // 1: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	49, // 2: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	50, // 3: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	48, // 4: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	6,  // 5: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	51, // 6: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	0,  // 7: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	52, // 8: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	53, // 9: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	12, // 10: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	12, // 11: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	54, // 12: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	10, // 13: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	11, // 14: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	14, // 15: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	7,  // 16: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	9,  // 17: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	13, // 18: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	17, // 19: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	51, // 20: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	55, // 21: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	18, // 22: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	19, // 23: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	20, // 24: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	21, // 25: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	23, // 26: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	24, // 27: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	26, // 28: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	25, // 29: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	27, // 30: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	28, // 31: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	54, // 32: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	22, // 33: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	1,  // 34: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	54, // 35: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	56, // 36: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	52, // 37: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	53, // 38: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	29, // 39: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	29, // 40: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	30, // 41: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	51, // 42: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	33, // 43: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	57, // 44: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	6,  // 45: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	33, // 46: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	37, // 47: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	47, // 48: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	37, // 49: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	40, // 50: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	51, // 51: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	13, // 52: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	43, // 53: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	55, // 54: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	30, // 55: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	44, // 56: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	9,  // 57: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	37, // 58: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	2,  // 59: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,  // 60: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	15, // 61: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	31, // 62: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	33, // 63: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	35, // 64: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	38, // 65: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	41, // 66: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	45, // 67: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	2,  // 68: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	4,  // 69: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	8,  // 70: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	16, // 71: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	32, // 72: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	34, // 73: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	36, // 74: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	39, // 75: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	42, // 76: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	46, // 77: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	4,  // 78: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	69, // [69:79] is the sub-list for method output_type
-	59, // [59:69] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	37, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	33, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	49, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	50, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	48, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	6,  // 6: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	51, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	0,  // 8: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	52, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	53, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	12, // 11: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	12, // 12: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	54, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	10, // 14: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	11, // 15: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	14, // 16: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	7,  // 17: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	9,  // 18: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	13, // 19: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	17, // 20: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	51, // 21: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	55, // 22: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	18, // 23: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	19, // 24: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	20, // 25: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	21, // 26: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	23, // 27: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	24, // 28: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	26, // 29: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	25, // 30: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	27, // 31: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	28, // 32: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	54, // 33: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	22, // 34: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	1,  // 35: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	54, // 36: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	56, // 37: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	52, // 38: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	53, // 39: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	29, // 40: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	29, // 41: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	30, // 42: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	51, // 43: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	33, // 44: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	57, // 45: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	6,  // 46: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	33, // 47: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	37, // 48: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	47, // 49: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	37, // 50: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	40, // 51: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	51, // 52: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	13, // 53: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	43, // 54: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	55, // 55: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	30, // 56: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	44, // 57: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	9,  // 58: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	37, // 59: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	2,  // 60: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	7,  // 61: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	15, // 62: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	31, // 63: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	33, // 64: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	35, // 65: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	38, // 66: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	41, // 67: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	45, // 68: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	2,  // 69: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	4,  // 70: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	8,  // 71: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	16, // 72: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	32, // 73: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	34, // 74: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	36, // 75: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	39, // 76: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	42, // 77: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	46, // 78: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	4,  // 79: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	70, // [70:80] is the sub-list for method output_type
+	60, // [60:70] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }

@@ -50,6 +50,20 @@ func (m *DiscoverRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.CertificateIssues) > 0 {
+		for iNdEx := len(m.CertificateIssues) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.CertificateIssues[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x4
+			i--
+			dAtA[i] = 0xb2
+		}
+	}
 	if len(m.ForeignDrivers) > 0 {
 		for iNdEx := len(m.ForeignDrivers) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.ForeignDrivers[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3431,6 +3445,12 @@ func (m *DiscoverRequest) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if len(m.CertificateIssues) > 0 {
+		for _, e := range m.CertificateIssues {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4875,6 +4895,40 @@ func (m *DiscoverRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			m.ForeignDrivers = append(m.ForeignDrivers, &ForeignDriver{})
 			if err := m.ForeignDrivers[len(m.ForeignDrivers)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 70:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CertificateIssues", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.CertificateIssues = append(m.CertificateIssues, &Finding{})
+			if err := m.CertificateIssues[len(m.CertificateIssues)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

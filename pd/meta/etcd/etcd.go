@@ -13,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
@@ -211,15 +210,6 @@ func (c Config) urls(addr string) []url.URL {
 	return []url.URL{*u}
 }
 
-func (c Config) tls() transport.TLSInfo {
-	return transport.TLSInfo{
-		CertFile:       c.TLS.Cert,
-		KeyFile:        c.TLS.Key,
-		TrustedCAFile:  c.TLS.CA,
-		ClientCertAuth: c.TLS.CA != "",
-	}
-}
-
 // Ready is closed once the member serves: it has found a quorum.
 func (s *Server) Ready() <-chan struct{} { return s.etcd.Server.ReadyNotify() }
 
@@ -299,13 +289,8 @@ func Dial(endpoints []string, files tlsconfig.Files, log *slog.Logger) (*clientv
 		DialKeepAliveTimeout: 3 * time.Second,
 		Logger:               zap.New(newLogCore(log.With("part", "etcd client"))),
 	}
-	if files.Enabled() {
-		info := transport.TLSInfo{CertFile: files.Cert, KeyFile: files.Key, TrustedCAFile: files.CA}
-		secured, err := info.ClientConfig()
-		if err != nil {
-			return nil, fmt.Errorf("tls for etcd: %w", err)
-		}
-		conf.TLS = secured
+	if err := secureClient(&conf, files); err != nil {
+		return nil, fmt.Errorf("tls for etcd: %w", err)
 	}
 	client, err := clientv3.New(conf)
 	if err != nil {

@@ -81,6 +81,7 @@ discovers the rest of the cluster from them.`,
 		newWatch(&e),
 		newKV(&e),
 		newBackup(&e),
+		newCerts(&e),
 		newPlayground(),
 	)
 	return root

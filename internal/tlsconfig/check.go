@@ -1,0 +1,144 @@
+package tlsconfig
+
+import (
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Severity ranks issues.
+type Severity int
+
+const (
+	// Expiring means that peers accept the certificate, but not for long.
+	Expiring Severity = iota + 1
+	// Doubtful means that peers with the same settings refuse it. Other peers may accept it, so a
+	// daemon starts.
+	Doubtful
+	// Unusable means that no peer accepts it.
+	Unusable
+)
+
+// Issue is something wrong with the files, and its remedy.
+type Issue struct {
+	Severity   Severity
+	What, Todo string
+}
+
+func (i Issue) String() string { return i.What + ": " + i.Todo }
+
+// Use says what a certificate must be good for, besides identifying a client.
+type Use struct {
+	Server bool
+	Hosts  []string // that peers connect to
+}
+
+// Report describes a certificate.
+type Report struct {
+	Cert *x509.Certificate
+	// Authority is the first to expire among those that Cert depends on; nil if unknown.
+	Authority *x509.Certificate
+	Issues    []Issue // the most severe first
+}
+
+// Worst returns the most severe issue, zero if there is none.
+func (r Report) Worst() Issue {
+	if len(r.Issues) == 0 {
+		return Issue{}
+	}
+	return r.Issues[0]
+}
+
+// Check reads the files and reports what peers will object to. Key and CA may be empty.
+func (f Files) Check(use Use, now time.Time) (Report, error) {
+	if f.Cert == "" {
+		return Report{}, errNoCertificate
+	}
+	c, err := f.load()
+	if err != nil {
+		return Report{}, err
+	}
+	return f.check(c, use, now), nil
+}
+
+func (f Files) check(c *contents, use Use, now time.Time) Report {
+	const (
+		renew   = "renew it (miructl certs issue)"
+		reissue = "issue one that has (miructl certs issue)"
+	)
+	cert := c.chain[0]
+	r := Report{Cert: cert}
+	add := func(s Severity, todo, format string, args ...any) {
+		r.Issues = append(r.Issues, Issue{s, "certificate " + f.Cert + " " + fmt.Sprintf(format, args...), todo})
+	}
+	switch {
+	case now.After(cert.NotAfter):
+		add(Unusable, renew, "expired on %s", date(cert.NotAfter))
+	case now.Before(cert.NotBefore):
+		add(Doubtful, "check the clocks of this machine and of the issuer", "is not valid before %s", date(cert.NotBefore))
+	case c.roots != nil:
+		var err error
+		if r.Authority, err = c.verify(now); err != nil {
+			add(Doubtful, "add its authority to that file, or issue it again", "is not trusted by %s (%v)", f.CA, err)
+		}
+	}
+	if f.RequireRole && cert.Subject.CommonName != NodeName {
+		add(Unusable, "issue a node certificate (miructl certs issue node)",
+			"has the common name %q, and --tls-require-role accepts only %s", cert.Subject.CommonName, NodeName)
+	}
+	if (use.Server || cert.Subject.CommonName == NodeName) && !permits(cert, x509.ExtKeyUsageServerAuth) {
+		add(Unusable, reissue, "does not have the extended key usage serverAuth")
+	}
+	if c.roots != nil && !permits(cert, x509.ExtKeyUsageClientAuth) {
+		add(Doubtful, reissue, "does not have the extended key usage clientAuth")
+	}
+	for _, host := range use.Hosts {
+		if cert.VerifyHostname(host) != nil {
+			add(Doubtful, reissue, "does not have %s as a subject alternative name", host)
+		}
+	}
+	if c.damaged {
+		add(Doubtful, "copy the files again", "or its authority's file has a damaged PEM block")
+	}
+	if expiresSoon(cert, now) {
+		add(Expiring, renew, "expires on %s", date(cert.NotAfter))
+	}
+	if r.Authority != nil && expiresSoon(r.Authority, now) {
+		add(Expiring, "rotate the authority (miructl certs init --rotate)", "has an authority that expires on %s", date(r.Authority.NotAfter))
+	}
+	slices.SortStableFunc(r.Issues, func(a, b Issue) int { return int(b.Severity - a.Severity) })
+	return r
+}
+
+// verify returns the authority that ends the longest-lived chain; nil for a certificate that is
+// its own authority.
+func (c *contents) verify(now time.Time) (authority *x509.Certificate, err error) {
+	chains, err := c.chain[0].Verify(x509.VerifyOptions{
+		Roots: c.roots, Intermediates: poolOf(c.chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	})
+	for _, chain := range chains {
+		if len(chain) == 1 {
+			continue
+		}
+		first := slices.MinFunc(chain[1:], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if authority == nil || first.NotAfter.After(authority.NotAfter) {
+			authority = first
+		}
+	}
+	return authority, err
+}
+
+// expiresSoon is true in the last 30 days, or the last quarter of a shorter life. Automatic issuers
+// renew when a third is left, so they cause no issue while they work.
+func expiresSoon(cert *x509.Certificate, now time.Time) bool {
+	left := cert.NotAfter.Sub(now)
+	return left >= 0 && left < min(30*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/4)
+}
+
+func permits(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
+	unrestricted := len(cert.ExtKeyUsage)+len(cert.UnknownExtKeyUsage) == 0
+	return unrestricted || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
+}
+
+func date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

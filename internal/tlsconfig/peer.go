@@ -1,0 +1,58 @@
+package tlsconfig
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+)
+
+// NodeName is the common name of the cluster's own processes. The role is in this field because
+// every issuer can set it and etcd can check it.
+const NodeName = "miruvor-node"
+
+// Peer is what a certificate proves about the other end of a connection. It is zero without one.
+type Peer struct {
+	Verified bool   // a trusted authority signed its certificate
+	Node     bool   // it is a store, router or placement driver
+	User     string // the common name, unless it is a node
+}
+
+// PeerOf identifies the peer after a handshake. The state may be nil.
+func PeerOf(state *tls.ConnectionState) Peer {
+	if state == nil || len(state.VerifiedChains) == 0 {
+		return Peer{}
+	}
+	if name := state.VerifiedChains[0][0].Subject.CommonName; name != NodeName {
+		return Peer{Verified: true, User: name}
+	}
+	return Peer{Verified: true, Node: true}
+}
+
+// PeerFrom identifies the caller of a gRPC method.
+func PeerFrom(ctx context.Context) Peer {
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			return PeerOf(&info.State)
+		}
+	}
+	return Peer{}
+}
+
+// AdmitsAsNode reports whether a peer may make the cluster's internal calls. Without an authority
+// every peer may.
+func (f Files) AdmitsAsNode(p Peer) bool {
+	if f.RequireRole {
+		return p.Node
+	}
+	return p.Verified || f.CA == ""
+}
+
+func (f Files) verifyRole(state tls.ConnectionState) error {
+	if p := PeerOf(&state); f.RequireRole && !p.Node {
+		return fmt.Errorf("the peer's certificate has the common name %q, and --tls-require-role accepts only %s", p.User, NodeName)
+	}
+	return nil
+}

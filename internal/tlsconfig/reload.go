@@ -1,0 +1,78 @@
+package tlsconfig
+
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+	"time"
+)
+
+// reloader holds the last usable contents of the files. Each handshake compares them with the
+// files, which costs far less than the handshake and works however the files are replaced.
+type reloader struct {
+	files Files
+	use   Use  // a server checks new contents for it
+	once  bool // a file is a pipe and cannot be read again
+
+	current atomic.Pointer[contents]
+	// reading is set while a handshake reads the files, so that a stalled disk delays only one.
+	reading atomic.Bool
+	report  atomic.Pointer[Report] // written by Open, then by Watch
+}
+
+// reloader returns the one of Open, or a new one.
+func (f Files) reloader() (*reloader, error) {
+	if f.shared != nil {
+		return f.shared, nil
+	}
+	if (f.Cert == "") != (f.Key == "") {
+		return nil, errors.New("tls: --tls-cert and --tls-key go together: set both or neither")
+	}
+	c, err := f.load()
+	if err != nil {
+		return nil, err
+	}
+	r := &reloader{files: f}
+	r.current.Store(c)
+	for _, path := range []string{f.Cert, f.Key, f.CA} {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			r.once = true
+		}
+	}
+	return r, nil
+}
+
+// latest returns the contents for a handshake.
+func (r *reloader) latest() *contents {
+	if r.reading.CompareAndSwap(false, true) {
+		_ = r.reload() // Watch reports it
+		r.reading.Store(false)
+	}
+	return r.current.Load()
+}
+
+// reload adopts changed files, or returns why the previous contents stay in use. That is normal
+// for a moment, because the files are replaced one at a time.
+func (r *reloader) reload() error {
+	if r.once {
+		return nil
+	}
+	old := r.current.Load()
+	t, err := r.files.read()
+	if err != nil || t == old.texts {
+		return err
+	}
+	c, err := r.files.parse(t)
+	if err != nil {
+		return err
+	}
+	if r.use.Server {
+		now := time.Now()
+		before, after := r.files.check(old, r.use, now).Worst(), r.files.check(c, r.use, now).Worst()
+		if after.Severity > max(before.Severity, Expiring) {
+			return errors.New(after.What)
+		}
+	}
+	r.current.CompareAndSwap(old, c)
+	return nil
+}

@@ -1,0 +1,33 @@
+package etcd
+
+import (
+	"strings"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+)
+
+// tls is for both ports. etcd reads the certificate and key at each handshake, and the authorities
+// only when it starts.
+func (c Config) tls() transport.TLSInfo {
+	info := transport.TLSInfo{CertFile: c.TLS.Cert, KeyFile: c.TLS.Key, TrustedCAFile: c.TLS.CA, ClientCertAuth: c.TLS.CA != ""}
+	if c.TLS.RequireRole {
+		// The role replaces etcd's check of the source address, which fails behind NAT.
+		info.AllowedCNs, info.SkipClientSANVerify = []string{tlsconfig.NodeName}, true
+	}
+	return info
+}
+
+// secureClient gives a client credentials that follow the files. As in etcd, the scheme of the
+// first endpoint can turn TLS off.
+func secureClient(conf *clientv3.Config, files tlsconfig.Files) error {
+	if !files.Enabled() || len(conf.Endpoints) > 0 && strings.HasPrefix(conf.Endpoints[0], "http://") {
+		return nil
+	}
+	creds, err := files.Client()
+	conf.DialOptions = append(conf.DialOptions, grpc.WithTransportCredentials(creds))
+	return err
+}
