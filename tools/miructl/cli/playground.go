@@ -21,7 +21,8 @@ func newPlayground() *cobra.Command {
 		Short: "Run a whole cluster on this machine",
 		Long: `Run a whole cluster on this machine: a placement driver, stores and a router,
 from the binaries beside miructl. Ctrl-C stops it within 5 seconds, a second
-Ctrl-C at once. Data is kept between runs in --data-dir.
+Ctrl-C at once. Data is kept between runs in --data-dir, or in
+~/.local/state/miruvor/playground if its default cannot be written.
 
 A process that dies is not started again; the playground prints the command
 that does. Processes started that way are stopped with the rest.`,
@@ -32,6 +33,10 @@ that does. Processes started that way are stopped with the rest.`,
 				return fmt.Errorf("find the directory of the binaries: %w", err)
 			}
 			c.BinDir = filepath.Dir(self)
+			if !c.Ephemeral && !cmd.Flags().Changed("data-dir") {
+				c.DataDir = usableDataDir(c.DataDir)
+			}
+			unsetDaemonVariables()
 			c.Out = cmd.OutOrStdout()
 			return runPlayground(cmd.Context(), c)
 		},

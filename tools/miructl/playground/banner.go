@@ -3,6 +3,7 @@ package playground
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -55,9 +56,14 @@ func (p *Playground) banner(took time.Duration) {
 // default one.
 func (p *Playground) ctl() string {
 	path := filepath.Join(p.config.BinDir, "miructl")
-	if dir, err := os.Getwd(); err == nil {
+	if found, _ := exec.LookPath("miructl"); found == path {
+		path = "miructl"
+	} else if dir, err := os.Getwd(); err == nil {
 		if rel, err := filepath.Rel(dir, path); err == nil && !strings.HasPrefix(rel, "..") {
 			path = rel
+			if rel == "miructl" {
+				path = "./miructl"
+			}
 		}
 	}
 	if p.plan.router.addr == fmt.Sprintf("127.0.0.1:%d", defaultPortBase) {

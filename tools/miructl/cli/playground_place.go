@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/flagconfig"
+)
+
+// usableDataDir returns dir, or a directory in the user's home if dir cannot be written.
+func usableDataDir(dir string) string {
+	home, err := os.UserHomeDir()
+	if err != nil || os.MkdirAll(dir, 0o755) == nil && unix.Access(dir, unix.W_OK) == nil {
+		return dir
+	}
+	return filepath.Join(home, ".local", "state", "miruvor", "playground")
+}
+
+// unsetDaemonVariables keeps the configuration of a real cluster from the playground's daemons.
+func unsetDaemonVariables() {
+	for _, entry := range os.Environ() {
+		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, flagconfig.Prefix) {
+			_ = os.Unsetenv(name)
+		}
+	}
+}
