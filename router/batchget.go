@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -23,6 +24,9 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 		if d := checkKey(key); d != nil {
 			return nil, kvpb.Error(d)
 		}
+	}
+	if d := first(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), chargeCall(ctx, "batch_get", len(r.Keys), r.SizeVT())); d != nil {
+		return nil, kvpb.Error(d)
 	}
 	rest, enough := context.WithCancel(ctx)
 	defer enough()

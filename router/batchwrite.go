@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -13,6 +14,10 @@ import (
 // startBatch sends each shard its part of a batch, as one command. An atomic one
 // must have a single part.
 func (c *control) startBatch(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	if d := guard.From(ctx).Authorize(nameOf(r), r); d != nil { // before any part starts
+		respond(refusal(d))
+		return
+	}
 	table := c.cache.Table()
 	if table == nil {
 		respond(refusal(kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")))

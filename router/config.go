@@ -96,6 +96,10 @@ type Config struct {
 	// StopTimeout bounds the wait for requests in flight after LeaveDelay. Default 4 s.
 	StopTimeout time.Duration
 	TLS         tlsconfig.Files
+	// AuditLog is the file for refusals and administrative actions. Default: they go to Log.
+	AuditLog string
+	// Insecure silences the warning about a cluster without authentication.
+	Insecure bool
 	// Log may be nil, which disables logging.
 	Log *slog.Logger
 	// Placement is the placement driver. Nil means a client of PD.

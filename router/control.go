@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/backend"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routes"
 )
 
@@ -45,8 +46,10 @@ func (c *control) start(ctx context.Context, r *kvpb.Request, deadline time.Time
 // only this long.
 const maxRetryTime = 10 * time.Minute
 
+// launch is the only way to a store, so it checks the rights for every request.
 func (c *control) launch(f *flight) {
-	f.began = time.Now()
+	f.began, f.caller = time.Now(), guard.From(f.ctx)
+	denied := f.caller.Authorize(nameOf(f.request), f.request) // may wait for a hash, so it holds no slot
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}
@@ -54,7 +57,7 @@ func (c *control) launch(f *flight) {
 		f.own = c.session.Begin()
 	}
 	f.bytes = int64(f.request.SizeVT())
-	if d := c.admission.acquire(f.bytes); d != nil {
+	if d := first(denied, c.admission.acquire(f.bytes)); d != nil {
 		f.fail(d)
 		return
 	}
@@ -66,6 +69,9 @@ func (c *control) record(f *flight, r *kvpb.Response) {
 	c.admission.release(f.bytes)
 	if f.backoffs > 0 {
 		c.admission.endWait(f.ctx)
+	}
+	if r.GetError() == nil && f.caller.Metered() {
+		f.caller.ChargeResponse(r.SizeVT())
 	}
 	now := time.Now()
 	s := f.stages(now)

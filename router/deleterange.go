@@ -8,7 +8,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -19,13 +21,22 @@ const deleteStep = 512
 // DeleteRange deletes keys shard by shard, in steps. Progress reports carry a token with which
 // any router can resume.
 func (s *server) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
+	if d := chargeCall(stream.Context(), "delete_range", 1, r.SizeVT()); d != nil {
+		return kvpb.Error(d)
+	}
 	return s.deleteRange(stream.Context(), r, stream.Send)
 }
 
-func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
+func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) (err error) {
 	if d := first(checkRange(r.Prefix, r.Start, r.End), s.checkServing()); d != nil {
 		return kvpb.Error(d)
 	}
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	caller, keys := guard.From(ctx), guard.Span{Start: start, End: end}
+	if d := caller.AuthorizeSpan("delete_range", access.Admin, keys); d != nil {
+		return kvpb.Error(d)
+	}
+	defer func() { caller.Audit("delete_range", keys.String(), err) }()
 	if r.Session.GetSequence() > math.MaxUint32 {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the sequence of the deletion's session is %d: count its calls from 1", r.Session.Sequence)
 	}
@@ -44,7 +55,6 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, re
 	resumed = resumed && slices.ContainsFunc(table.Routes(), func(route *routes.Route) bool {
 		return resumeHash(table.Cluster, route.Range) == fromHash
 	})
-	start, end := bounds(r.Prefix, r.Start, r.End)
 	sweep := &deletion{server: s, ctx: ctx, report: report, request: r}
 	for _, route := range shardsOf(table, r.Prefix) {
 		from := start

@@ -3,6 +3,7 @@
 // flight is one request with all its attempts. Unary calls (kv.go), streams (stream.go),
 // batches (batchget.go, batchwrite.go) and scans (scan.go, merge.go) all start flights. Change
 // validation in limits.go, overload protection in admission.go and listeners in frontend.go.
+// Package guard decides on users, rights and quotas; access.go connects it.
 // Metrics are in metrics.go. The size limits of keys and values come from shard/command.
 //
 // Only flight.go retries. It retries at once after a new leader hint, a corrected timestamp,

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routes"
 )
 
@@ -21,6 +22,7 @@ type flight struct {
 	control *control
 	ctx     context.Context // ends when the client stops waiting
 	request *kvpb.Request
+	caller  *guard.Caller
 	write   bool
 	// bound pins the request, such as a scan page, to one shard and range version.
 	bound    *pinned

@@ -56,7 +56,7 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	}
 	options := append(callstream.ServerOptions(), grpc.Creds(creds),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers),
-		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.rejectExcess), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.acceptCall), grpc.ConnectionTimeout(handshakeTimeout),
 		// Detect dead clients and close idle connections.
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 30 * time.Minute, Time: time.Minute, Timeout: 20 * time.Second}),
 	)
@@ -82,13 +82,17 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	return nil
 }
 
-// rejectExcess rejects calls on connections beyond MaxClients.
-func (s *server) rejectExcess(ctx context.Context, _ *tap.Info) (context.Context, error) {
-	if p, ok := peer.FromContext(ctx); ok && listen.Surplus(p.Addr) {
+// acceptCall identifies the caller, or rejects a call on a connection beyond MaxClients.
+func (s *server) acceptCall(ctx context.Context, call *tap.Info) (context.Context, error) {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return ctx, nil // without a caller its requests are refused
+	}
+	if listen.Surplus(p.Addr) {
 		d := s.control.admission.busy(causeConnections, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
 		return nil, kvpb.Error(d)
 	}
-	return ctx, nil
+	return s.identify(ctx, p, call), nil
 }
 
 func (d *grpcFrontend) Addr() string { return d.listener.Addr().String() }

@@ -20,7 +20,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 		return err
 	}
 	d, err := rest.Listen(r.config.HTTPAddr, rest.Config{
-		KV: httpStore{s}, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
+		KV: httpStore{s}, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 	})
 	if err != nil {

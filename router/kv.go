@@ -8,12 +8,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // server implements the KV service. This file has the single-request calls.
 type server struct {
 	kvpb.UnimplementedKVServer
 	control   *control
+	guard     *guard.Guard
 	config    Config
 	responses *responseLimiter
 	scans     chan struct{} // semaphore for running scans
@@ -67,7 +69,7 @@ func (s *server) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kv
 
 // do executes one request and waits for its response.
 func (s *server) do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
-	if d := first(check(r), s.checkServing()); d != nil {
+	if d := first(check(r), s.checkServing(), charge(ctx, r)); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	answers := make(chan *kvpb.Response, 1)

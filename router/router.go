@@ -22,6 +22,7 @@ import (
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/rest"
 	"github.com/miruvor/miruvor/router/routes"
 )
@@ -33,6 +34,8 @@ type Router struct {
 	cache     *routes.Cache
 	pool      *backend.Pool
 	control   *control
+	guard     *guard.Guard
+	server    *server
 
 	grpc      *grpcFrontend
 	redis     *redis       // nil if disabled
@@ -51,7 +54,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.connectStores, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.connectStores, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -86,7 +89,11 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 	g.Go(r.telemetry.Serve)
 	g.Go(func() error {
-		r.cache.Watch(ctx, r.placement, r.onRoutes, r.config.Log)
+		r.cache.Watch(ctx, r.routeSource(), r.onRoutes, r.config.Log)
+		return nil
+	})
+	g.Go(func() error {
+		r.guard.CountKeys(ctx, r.server.countKeys, r.config.Log)
 		return nil
 	})
 	g.Go(func() error { return r.attach(ctx) })
@@ -140,9 +147,10 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 // listen opens all ports.
 func (r *Router) listen(registry *prometheus.Registry) error {
 	s := &server{
-		control: r.control, config: r.config, scans: make(chan struct{}, r.config.MaxScans), stopping: r.stopping,
+		control: r.control, guard: r.guard, config: r.config, scans: make(chan struct{}, r.config.MaxScans), stopping: r.stopping,
 		responses: &responseLimiter{budget: &budget.Budget{Max: r.config.MaxHeldBytes}, admission: &r.control.admission},
 	}
+	r.server = s
 	r.control.large = newLargeValueLimiter(s.responses.budget)
 	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {
@@ -157,6 +165,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 // onRoutes is called with every table from the placement driver.
 func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
+	r.guard.ShareAmong(len(t.Routers))
 	r.grpc.setHealth(healthpb.HealthCheckResponse_SERVING)
 }
 

@@ -6,7 +6,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 const (
@@ -39,12 +41,19 @@ func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvp
 // Records hands the records of all shards to send, in key order. A slow client
 // holds up its own scan and no more than its window of memory.
 func (s *server) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	if d := chargeCall(ctx, "scan", 1, r.SizeVT()); d != nil {
+		return kvpb.Error(d)
+	}
 	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// scan starts a merge of all shards and passes it to consume.
+// scan admits a client's scan and runs it.
 func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	if d := first(checkRange(r.Prefix, r.Start, r.End), s.checkServing()); d != nil {
+		return kvpb.Error(d)
+	}
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	if d := guard.From(ctx).AuthorizeSpan("scan", access.Read, guard.Span{Start: start, End: end}); d != nil {
 		return kvpb.Error(d)
 	}
 	select {
@@ -53,6 +62,11 @@ func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*me
 	default:
 		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum: try again later", cap(s.scans))
 	}
+	return s.mergeShards(ctx, r, consume)
+}
+
+// mergeShards starts a merge of all shards and passes it to consume.
+func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	asked, d := spanOf(r)
 	if d != nil {
 		return kvpb.Error(d)
@@ -74,6 +88,7 @@ func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*me
 // fetchPage asks for one page. Each page has a deadline of its own: a scan may
 // take as long as its client likes.
 func (s *server) fetchPage(ctx context.Context, from pinned, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+	guard.From(ctx).Pace(ctx)
 	s.control.launch(&flight{
 		control: s.control, ctx: ctx, bound: &from, deadline: s.stepDeadline(ctx), respond: respond,
 		request: &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: r}},

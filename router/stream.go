@@ -8,16 +8,19 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // Stream takes many requests per message and answers them in any order, as many
 // per message as are ready.
 func (s *server) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	waiting := &queue{slots: int64(s.config.MaxInflightPerStream)}
+	caller := guard.From(stream.Context())
 	serving := callstream.Serving{
 		Name: "this router", MaxInflight: s.config.MaxInflightPerStream, Stopping: s.stopping,
 		Start: func(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
-			s.startAll(context.WithValue(ctx, queueKey{}, waiting), requests, answers)
+			// Every request looks up its caller, which is fastest in the outermost context.
+			s.startAll(guard.With(context.WithValue(ctx, queueKey{}, waiting), caller), requests, answers)
 		},
 		Budget: s.responses.budget, Cost: responseCost,
 	}
@@ -36,7 +39,7 @@ func (s *server) start(ctx context.Context, request *kvpb.Request, answers *call
 		answer.Id = id
 		answers.Respond(size, s.responses.admit(answer))
 	}
-	if d := first(check(request), checkID(id), s.checkServing()); d != nil {
+	if d := first(check(request), checkID(id), s.checkServing(), charge(ctx, request)); d != nil {
 		respond(&kvpb.Response{Answer: &kvpb.Response_Error{Error: d}})
 		return
 	}

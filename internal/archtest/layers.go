@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/routes", "router/backend", "router/resp", "router/rest", "router/client",
+		"router/routes", "router/backend", "router/guard", "router/resp", "router/rest", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operator", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -32,6 +32,9 @@ var neighbours = map[string][]string{
 
 	"kvnode/rocks": {"kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
+
+	"router/resp": {"router/guard"},
+	"router/rest": {"router/guard"},
 
 	"pd/placement": {"pd/cluster"},
 	"pd/operator":  {"pd/cluster", "pd/placement"},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // Replies are flushed at this size.
@@ -29,6 +30,7 @@ type conn struct {
 	server  *Server
 	net     net.Conn
 	created time.Time
+	caller  *guard.Caller
 
 	// Owned by the goroutine.
 	ctx          context.Context
@@ -60,7 +62,9 @@ type clientInfo struct {
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
-	c := &conn{id: id, server: s, net: nc, created: time.Now(), ctx: ctx}
+	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
+	ctx = guard.With(ctx, caller)
+	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
 	c.readAhead = readAhead{from: countingReader{nc, &s.stats.bytesIn}, budget: &s.budget}
 	c.reader = newReader(&c.readAhead, &s.budget)
 	c.stalled = make(chan struct{}, 1)
@@ -84,6 +88,9 @@ func (c *conn) serve() {
 	defer c.onClose()
 	defer c.readAhead.drop()
 	defer c.reader.abandon()
+	if c.handshake() != nil {
+		return
+	}
 	for c.runOnce() {
 	}
 }
@@ -134,6 +141,7 @@ func (c *conn) read() bool {
 // drain dispatches every complete command.
 func (c *conn) drain() error {
 	for !c.quit && c.err == nil {
+		c.limitCommands()
 		q, ok, err := c.reader.next()
 		if err != nil || !ok {
 			return err
@@ -163,7 +171,9 @@ func (c *conn) dispatch(q request) {
 	}
 	c.recordCommand(cmd)
 	c.planner.name, c.planner.refusal = cmd.name, ""
-	switch {
+	switch denied := c.admit(cmd, q.args); {
+	case denied != "":
+		c.reject(q, denied)
 	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
 		c.reject(q, errLoading)
 	case c.tx != txNone && !cmd.immediate:
@@ -193,6 +203,9 @@ func (c *conn) plan(cmd *command, q request) {
 		c.executeBatch()
 	}
 	r := cmd.plan(&c.planner, q.args)
+	if c.planner.refusal == "" {
+		c.planner.refusal = c.permitRequests(cmd.name, c.planner.asked)
+	}
 	if c.planner.refusal != "" {
 		r, c.planner.asked = fails(c.planner.refusal), nil
 	}

@@ -7,8 +7,6 @@ import (
 	"io"
 	"os"
 	"time"
-
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 const (
@@ -61,9 +59,4 @@ func (c *conn) whileConnected(do func(context.Context) error) error {
 		return errHalfClosed
 	}
 	return err
-}
-
-// scan yields records in key order until yield has enough.
-func (c *conn) scan(r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
-	return c.whileConnected(func(ctx context.Context) error { return c.server.config.Store.Scan(ctx, r, yield) })
 }

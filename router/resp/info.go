@@ -160,6 +160,6 @@ func (s *Server) infoMiruvor() []string {
 	return []string{
 		"shards", itoa(int64(st.Shards)), "shards_with_leader", itoa(int64(st.ShardsWithLeader)), "copies", itoa(int64(st.Copies)),
 		"routes_version", itoa(int64(st.RoutesVersion)), "routes_age_ms", itoa(st.RoutesAge.Milliseconds()),
-		"inflight_requests", itoa(st.Inflight),
+		"inflight_requests", itoa(st.Inflight), "access_age_ms", itoa(s.config.Guard.Age().Milliseconds()),
 	}
 }

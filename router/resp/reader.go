@@ -33,9 +33,10 @@ func (b protocolError) Error() string { return "ERR Protocol error: " + string(b
 // reader parses commands incrementally, without rescanning. It allocates only as bytes arrive,
 // so a header that announces a gigabyte costs nothing.
 type reader struct {
-	from   io.Reader
-	budget *budget.Budget
-	limit  int // bytes of one command
+	from      io.Reader
+	budget    *budget.Budget
+	limit     int    // bytes of one command
+	overLimit string // the reply to a larger one
 
 	buf        []byte
 	start, end int // what has been read and not looked at: buf[start:end]
@@ -65,7 +66,7 @@ type request struct {
 }
 
 func newReader(from io.Reader, b *budget.Budget) *reader {
-	return &reader{from: from, budget: b, limit: maxCommandBytes, buf: make([]byte, minReadBytes), bulk: -1}
+	return &reader{from: from, budget: b, limit: maxCommandBytes, overLimit: errCommandTooLarge, buf: make([]byte, minReadBytes), bulk: -1}
 }
 
 // next returns the next command if all of it has been read; ok is false if more
@@ -211,7 +212,7 @@ func (r *reader) header() (bool, error) {
 	r.bulk = n + len("\r\n")
 	r.admit(argOverhead)
 	if r.size+n > r.limit {
-		r.skipCommand(errCommandTooLarge)
+		r.skipCommand(r.overLimit)
 	}
 	return true, nil
 }
@@ -222,7 +223,7 @@ func (r *reader) admit(n int) {
 	case r.refusal != "":
 		return
 	case r.size+n > r.limit:
-		r.skipCommand(errCommandTooLarge)
+		r.skipCommand(r.overLimit)
 	case !r.budget.TryGrow(r.size, r.size+n):
 		r.skipCommand(errTooMuchHeld)
 	default:

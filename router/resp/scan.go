@@ -190,11 +190,7 @@ func runKeys(c *conn, w *writer, args [][]byte) {
 
 // runDBSize counts the keys by walking over all of them.
 func runDBSize(c *conn, w *writer, _ [][]byte) {
-	var n int64
-	err := c.whileConnected(func(ctx context.Context) (err error) {
-		n, err = c.server.keyCounter.count(ctx, c.server.count)
-		return err
-	})
+	n, err := c.countKeys()
 	if err != nil {
 		w.fail(textOfError(err))
 		return

@@ -13,12 +13,18 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // Config says what to serve, and its bounds.
 type Config struct {
 	// Store carries requests out. Required.
 	Store Store
+	// Guard identifies clients and checks their rights. Nil: there are no users.
+	Guard *guard.Guard
+	// EditAccess changes users on behalf of one. It is required with a Guard.
+	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int
@@ -42,6 +48,9 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	if c.Guard == nil {
+		c.Guard = guard.Open()
+	}
 	if c.MaxClients == 0 {
 		c.MaxClients = 10_000
 	}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
 )
 
 // sessionCommands concern the connection alone.
@@ -21,11 +23,11 @@ func sessionCommands() []command {
 		},
 		{
 			name: "hello", arity: -1, flags: handshake, categories: "connection",
-			group: "connection", since: "6.0.0", complexity: "O(1)", summary: "Choose the version of the protocol", local: runHello,
+			group: "connection", since: "6.0.0", complexity: "O(1)", summary: "Choose the version of the protocol", alone: runHello,
 		},
 		{
 			name: "auth", arity: -2, flags: handshake, categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Authenticate; there are no passwords", local: runAuth,
+			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Authenticate with a password or a token", alone: runAuth,
 		},
 		{
 			name: "select", arity: 2, flags: "loading stale fast", categories: "connection",
@@ -110,6 +112,7 @@ func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
 func runReset(c *conn, w *writer, _ [][]byte) {
 	w.proto, c.tx = 2, txNone
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
+	c.caller.Logout()
 	w.simple("RESET")
 }
 
@@ -127,7 +130,10 @@ func runHello(c *conn, w *writer, args [][]byte) {
 		}
 		proto = int(n)
 	}
-	name, errText := parseHello(args)
+	name, credentials, errText := parseHello(args)
+	if errText == "" {
+		errText = c.greet(credentials)
+	}
 	if errText != "" {
 		w.fail(errText)
 		return
@@ -157,47 +163,27 @@ func runHello(c *conn, w *writer, args [][]byte) {
 }
 
 // parseHello reads AUTH and SETNAME.
-func parseHello(args [][]byte) (name []byte, errText string) {
+func parseHello(args [][]byte) (name []byte, credentials *access.Credentials, errText string) {
 	for i := 2; i < len(args); i++ {
 		left := len(args) - 1 - i
 		switch option := lower(args[i]); {
 		case option == "auth" && left >= 2:
-			if string(args[i+1]) != defaultUser {
-				return nil, errWrongPass
-			}
+			credentials = &access.Credentials{User: string(args[i+1]), Secret: string(args[i+2])}
 			i += 2
 		case option == "setname" && left >= 1:
 			if !isName(args[i+1]) {
-				return nil, errBadName
+				return nil, nil, errBadName
 			}
 			name = args[i+1]
 			i++
 		default:
-			return nil, "ERR Syntax error in HELLO option '" + shown(args[i], len(args[i])) + "'"
+			return nil, nil, "ERR Syntax error in HELLO option '" + shown(args[i], len(args[i])) + "'"
 		}
 	}
-	return name, ""
+	return name, credentials, ""
 }
 
-const (
-	defaultUser  = "default"
-	errWrongPass = "WRONGPASS invalid username-password pair or user is disabled."
-	errBadName   = "ERR Client names cannot contain spaces, newlines or special characters."
-)
-
-// runAuth answers as a Redis without passwords.
-func runAuth(_ *conn, w *writer, args [][]byte) {
-	switch {
-	case len(args) > 3:
-		w.fail(errSyntax)
-	case len(args) == 2:
-		w.fail("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
-	case string(args[1]) != defaultUser:
-		w.fail(errWrongPass)
-	default:
-		w.ok()
-	}
-}
+const errBadName = "ERR Client names cannot contain spaces, newlines or special characters."
 
 func runSelect(_ *conn, w *writer, args [][]byte) {
 	n, ok := parseInt(args[1])
@@ -312,7 +298,7 @@ func (c *conn) describe() string {
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=N db=0 sub=0 psub=0 multi=-1 cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
-		cmd, defaultUser, a.libName, a.libVersion, a.proto)
+		cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
 }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

@@ -19,6 +19,7 @@ type command struct {
 	since      string
 	complexity string
 	summary    string
+	needs      needs     // set by classify
 	subs       []command // if it has subcommands
 
 	// One of these is set. plan produces requests, local replies in pipeline order, and alone runs
@@ -55,6 +56,7 @@ func newTable() table {
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 	} {
 		for i := range group {
+			group[i].classify()
 			t.byName[group[i].name] = &group[i]
 			t.names = append(t.names, group[i].name)
 		}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // batchAnswer has one answer per operation, in their order.
@@ -56,6 +57,10 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
+		refuse(w, d)
+		return
+	}
+	if d := guard.From(ctx).AuthorizeReads("batch_get", b.reads); d != nil { // before the writes run
 		refuse(w, d)
 		return
 	}

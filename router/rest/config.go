@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
@@ -27,6 +28,8 @@ type KV interface {
 type Config struct {
 	// KV carries the requests out. Required.
 	KV KV
+	// Guard identifies callers. Nil: there are no users.
+	Guard *guard.Guard
 	// TLS secures connections; nil: they are not encrypted.
 	TLS *tls.Config
 	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may
@@ -70,6 +73,9 @@ func (c Config) withDefaults() Config {
 	fill(&c.MaxValueBytes, 4<<20)
 	fill(&c.MaxBatchBytes, 12<<20)
 	fill(&c.MaxBodyBytes, 256<<20)
+	if c.Guard == nil {
+		c.Guard = guard.Open()
+	}
 	if c.Metrics == nil {
 		c.Metrics = prometheus.NewRegistry()
 	}

@@ -51,6 +51,9 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	if d.RetryAfterMs > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int(d.RetryAfterMs+999)/1000))
 	}
+	if status == http.StatusUnauthorized {
+		challenge(w)
+	}
 	var body bytes.Buffer
 	_ = encoder(&body).Encode(failed{failureOf(d)}) // of plain fields
 	w.Header().Set("Content-Type", "application/json")

@@ -36,7 +36,7 @@ func newHandler(c Config) (*handler, error) {
 		origin: http.NewCrossOriginProtection(),
 	}
 	for _, r := range append(h.routes(), h.originalRoutes()...) {
-		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(r, c.WriteTimeout))
+		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(h.authenticated(r), c.WriteTimeout))
 	}
 	return h, nil
 }

@@ -1,0 +1,132 @@
+package router
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+
+	"github.com/miruvor/miruvor/internal/access"
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/routes"
+)
+
+// AccessPlacement is a Placement that keeps users. With any other the router is open.
+type AccessPlacement interface {
+	Placement
+	// WatchRoutesAndAccess calls enforce before the first routes; see guard.Guard.Enforce.
+	WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error
+	// EditAccess changes the policy atomically and returns its new revision.
+	EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (uint64, error)
+}
+
+var _ AccessPlacement = (*pd.Client)(nil)
+
+// openGuard opens the audit log and creates the guard.
+func (r *Router) openGuard(registry *prometheus.Registry) error {
+	audit, err := access.OpenAudit(r.config.AuditLog, r.config.Log)
+	if err != nil {
+		return err
+	}
+	r.guard = guard.New(audit, time.Now)
+	r.guard.Register(registry)
+	if _, ok := r.placement.(AccessPlacement); !ok {
+		r.guard.Enforce(&pdpb.AccessPolicy{})
+	}
+	return nil
+}
+
+// routeSource returns the source of routes, which also feeds the guard.
+func (r *Router) routeSource() routes.Source {
+	if p, ok := r.placement.(AccessPlacement); ok {
+		return policySource{p, r.onPolicy}
+	}
+	return r.placement
+}
+
+type policySource struct {
+	AccessPlacement
+	enforce func(*pdpb.AccessPolicy)
+}
+
+// WatchRoutes implements routes.Source.
+func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
+	return s.WatchRoutesAndAccess(ctx, apply, s.enforce)
+}
+
+// onPolicy enforces a policy, and logs when authentication is turned on or off.
+func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
+	old := r.guard.Policy()
+	r.guard.Enforce(record)
+	switch {
+	case record == nil || old != nil && old.Enabled() == record.Enabled:
+	case record.Enabled:
+		r.config.Log.Info("clients must authenticate", "users", len(record.Users))
+	case !r.config.Insecure:
+		r.config.Log.Warn("authentication is off: every client that can connect may read and write all keys; see miructl user --help, or accept this with --insecure")
+	}
+}
+
+// editAccess changes the policy for a user, and waits until this router enforces the change.
+func (r *Router) editAccess(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error {
+	p, ok := r.placement.(AccessPlacement)
+	if !ok {
+		return errors.New("the placement driver keeps no users")
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.config.DefaultTimeout)
+	defer cancel()
+	revision, err := p.EditAccess(pd.OnBehalfOf(ctx, user, remote), edit)
+	if err == nil {
+		r.guard.Await(ctx, revision)
+	}
+	return err
+}
+
+// identify adds the caller to the context of a gRPC call. It runs on the connection's reader,
+// so the credentials are checked later, with the first request.
+func (s *server) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
+	var connection *tls.ConnectionState
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+		connection = &info.State
+	}
+	caller := s.guard.NewCaller("grpc", p.Addr)
+	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
+	return guard.With(ctx, caller)
+}
+
+// charge applies the quotas of rates to a request from gRPC or HTTP. The Redis listener charges
+// whole commands instead.
+func charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
+	return guard.From(ctx).Charge(func() (string, int, int) {
+		t := r.GetTxn()
+		keys := len(r.GetBatchWrite().GetWrites()) + len(t.GetCompare()) + max(len(t.GetThenOps()), len(t.GetElseOps()))
+		return nameOf(r), keys, r.SizeVT()
+	})
+}
+
+// chargeCall is charge for a call that consists of many requests.
+func chargeCall(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
+	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
+}
+
+// countKeys implements guard.Counter. It takes none of the clients' scan slots.
+func (s *server) countKeys(ctx context.Context, of guard.Span, limit uint64) (n uint64, err error) {
+	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, Limit: limit, KeysOnly: true}
+	err = s.mergeShards(ctx, r, func(m *merge) error {
+		for ; ; n++ {
+			if record, err := m.pop(); record == nil || err != nil {
+				return err
+			}
+		}
+	})
+	return n, err
+}

@@ -1,0 +1,69 @@
+package guard
+
+import (
+	"reflect"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// clusterAccount is the key of the cluster's account. No user has this name.
+const clusterAccount = ""
+
+// account is the usage of a user's or the cluster's quotas. A limit that is not set is nil.
+type account struct {
+	owner           string // for messages
+	requests, bytes *bucket
+	keys            *keyQuota
+	auditedAt       atomic.Int64 // Unix time of the last audit line
+}
+
+// accountsOf opens the accounts of a policy. Limits that have not changed keep their usage.
+func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
+	accounts := map[string]*account{}
+	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
+		a, old := &account{owner: owner}, previous[name]
+		if old == nil {
+			old = &account{}
+		}
+		a.requests, a.bytes = old.requests.withRate(q.RequestsPerSecond), old.bytes.withRate(q.BytesPerSecond)
+		switch {
+		case q.Keys == 0:
+		case old.keys != nil && old.keys.limit == q.Keys && reflect.DeepEqual(old.keys.spans, spans):
+			a.keys = old.keys
+		default:
+			a.keys = &keyQuota{limit: q.Keys, spans: spans}
+		}
+		accounts[name] = a
+	}
+	if q := p.Record().Quota; q.SizeVT() > 0 {
+		add(clusterAccount, "the cluster", q, []Span{{}})
+	}
+	for _, u := range p.Record().Users {
+		if p.Enabled() && u.Quota.SizeVT() > 0 {
+			add(u.Name, "user "+u.Name, u.Quota, spansOf(p.User(u.Name), access.Write))
+		}
+	}
+	return accounts
+}
+
+func (s *state) accountsFor(names ...string) (found []*account) {
+	for _, name := range names {
+		if a := s.accounts[name]; a != nil {
+			found = append(found, a)
+		}
+	}
+	return found
+}
+
+// overQuota counts a refusal. It writes one audit line per second and account, so that a
+// throttled client does not crowd out failed logins.
+func (k check) overQuota(a *account, cause, target string, d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	if now := k.caller.guard.now().Unix(); a.auditedAt.Swap(now) != now {
+		return k.caller.refuse(k.view, cause, k.action, target, d)
+	}
+	k.caller.guard.refusals.WithLabelValues(cause).Inc()
+	return d
+}

@@ -1,0 +1,227 @@
+package guard
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Caller is the client of a connection or call. It is safe for concurrent use.
+//
+// It keeps its credentials and checks them again under each new policy. A connection therefore
+// survives when authentication is enabled, or its password is set again. The first check under
+// a policy may wait for a password hash.
+//
+// The action that checks take names the command or call in the audit log.
+type Caller struct {
+	guard    *Guard // nil if the view is fixed
+	listener string
+	remote   fmt.Stringer
+	view     atomic.Pointer[view]
+
+	mu          sync.Mutex // held while the view is replaced
+	credentials *access.Credentials
+	certificate *x509.Certificate
+}
+
+// view is what a Caller may do under one policy. It is immutable.
+type view struct {
+	state    *state
+	untilMs  int64 // Unix time at which it is outdated; zero means never
+	err      error // why the caller may do nothing
+	name     string
+	user     *access.User // nil without err: the caller may do everything
+	accounts []*account   // that it is charged to
+}
+
+var errNoPolicy = errors.New("this router has no routes yet: is a placement driver running?")
+
+// busyPause is how long a Caller refuses requests after the hash queue was full.
+const busyPause = 100 * time.Millisecond
+
+// NewCaller returns a caller without credentials.
+func (g *Guard) NewCaller(listener string, remote fmt.Stringer) *Caller {
+	return &Caller{guard: g, listener: listener, remote: remote}
+}
+
+// Present gives the caller its TLS state and Authorization header; either may be missing. It
+// does not block. A header takes precedence over a certificate, even if it is wrong.
+func (c *Caller) Present(connection *tls.ConnectionState, header string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if peer := tlsconfig.PeerOf(connection); peer.Verified && !peer.Node {
+		c.certificate = connection.PeerCertificates[0]
+	}
+	if header != "" {
+		credentials, _ := access.ParseHeader(header) // empty credentials match no user
+		c.credentials = &credentials
+	}
+	c.view.Store(nil)
+}
+
+// Login replaces the caller's credentials if the new ones are valid. It also checks them while
+// the cluster is open.
+func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.ErrorDetail {
+	s := c.guard.state.Load()
+	v := &view{err: errNoPolicy}
+	if s.policy != nil {
+		v = c.guard.identify(s, &credentials, nil)
+	}
+	if v.err != nil {
+		return c.refuseCaller(v, action, "")
+	}
+	c.setCredentials(&credentials)
+	return nil
+}
+
+// Logout drops the credentials. The certificate remains.
+func (c *Caller) Logout() { c.setCredentials(nil) }
+
+func (c *Caller) setCredentials(credentials *access.Credentials) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.credentials = credentials
+	c.view.Store(c.resolve())
+}
+
+// Authenticate refuses a caller that may do nothing.
+func (c *Caller) Authenticate(action, target string) *kvpb.ErrorDetail {
+	if v := c.current(); v.err != nil {
+		return c.refuseCaller(v, action, target)
+	}
+	return nil
+}
+
+// Err returns why Authenticate would refuse, such as access.ErrNoCredentials, and records nothing.
+func (c *Caller) Err() error { return c.current().err }
+
+// Name returns the user of the last check. It does not block.
+func (c *Caller) Name() string {
+	if v := c.view.Load(); v != nil && v.name != "" {
+		return v.name
+	}
+	return access.DefaultUser
+}
+
+func (c *Caller) current() *view {
+	v := c.view.Load()
+	if c.guard == nil || v != nil && v.state == c.guard.state.Load() && (v.untilMs == 0 || c.guard.now().UnixMilli() < v.untilMs) {
+		return v
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v = c.resolve()
+	c.view.Store(v)
+	return v
+}
+
+// resolve needs c.mu.
+func (c *Caller) resolve() *view {
+	for {
+		s := c.guard.state.Load()
+		switch {
+		case s.policy == nil:
+			return &view{state: s, err: errNoPolicy}
+		case !s.policy.Enabled():
+			return &view{state: s, accounts: s.accountsFor(clusterAccount)}
+		}
+		// Rights may have been revoked during the wait for a hash.
+		if v := c.guard.identify(s, c.credentials, c.certificate); v.err != nil || s == c.guard.state.Load() {
+			return v
+		}
+	}
+}
+
+func (g *Guard) identify(s *state, credentials *access.Credentials, certificate *x509.Certificate) *view {
+	v := &view{state: s}
+	var id access.Identity
+	if credentials == nil {
+		id = s.policy.Certificate(certificate)
+	} else {
+		id, v.err = g.authenticate(s, *credentials)
+		if s.policy.User(credentials.User) != nil { // any other name may be a mistyped password
+			v.name = credentials.User
+		}
+	}
+	if v.err == nil {
+		v.user, v.err = s.policy.Resolve(id, g.now())
+	}
+	switch {
+	case v.err == nil:
+		v.name, v.untilMs, v.accounts = v.user.Name(), id.ExpiresAtMs, s.accountsFor(v.user.Name(), clusterAccount)
+	case errors.Is(v.err, access.ErrBusy):
+		v.untilMs = g.now().Add(busyPause).UnixMilli()
+	}
+	return v
+}
+
+// refuseCaller returns the refusal for a view with an error.
+func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail {
+	switch {
+	case errors.Is(v.err, errNoPolicy):
+		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
+	case errors.Is(v.err, access.ErrBusy):
+		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%v", v.err)
+		d.RetryAfterMs = uint32(busyPause.Milliseconds())
+		return d
+	}
+	return c.refuse(v, causeCredentials, action, target, kvpb.Detail(kvpb.Reason_REASON_UNAUTHENTICATED, "%v", v.err))
+}
+
+// refuse counts a refusal, writes its audit line and returns it.
+func (c *Caller) refuse(v *view, cause, action, target string, d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	if c.guard != nil {
+		c.guard.refusals.WithLabelValues(cause).Inc()
+		c.record(v, access.Event{Action: action, Target: target, Outcome: access.Refused, Cause: d.Message})
+	}
+	return d
+}
+
+// Audit records an administrative action of a user; err is its failure, if any.
+func (c *Caller) Audit(action, target string, err error) {
+	e := access.Event{Action: action, Target: target, Outcome: access.Done}
+	if err != nil {
+		e.Outcome, e.Cause = access.Failed, err.Error()
+	}
+	if v := c.current(); v.name != "" {
+		c.record(v, e)
+	}
+}
+
+func (c *Caller) record(v *view, e access.Event) {
+	e.User, e.Listener, e.Remote = v.name, c.listener, c.remote.String()
+	c.guard.audit.Record(e)
+}
+
+type callerKey struct{}
+
+// With returns a context for the requests of a caller.
+func With(ctx context.Context, c *Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// Trusted returns a context for the router's own requests, which need no rights and use no quota.
+func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil)) }
+
+// From returns the caller of a context. Without one it returns a caller that may do nothing.
+func From(ctx context.Context) *Caller {
+	if c, ok := ctx.Value(callerKey{}).(*Caller); ok {
+		return c
+	}
+	return fixed(errors.New("the router did not identify the caller of this request: report this as a bug"))
+}
+
+func fixed(err error) *Caller {
+	c := &Caller{}
+	c.view.Store(&view{err: err})
+	return c
+}

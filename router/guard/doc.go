@@ -1,0 +1,12 @@
+// Package guard enforces the access policy in a router (docs/quotas.md).
+//
+// A Guard holds the last policy that the placement driver sent. A listener creates a Caller
+// for each connection or call, and puts it into the context of its requests. The router passes
+// every request to Caller.Authorize before it sends it. A request without a Caller is refused,
+// and so is a kind of request that rights.go does not list.
+//
+// A Caller compares the policy with the one it last saw on every check, so changes apply to open
+// connections. Checks take no lock while the policy stays the same.
+//
+// The package knows no listener and must not import one.
+package guard

@@ -1,0 +1,127 @@
+package guard
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Guard holds a router's policy and the usage of its quotas. It is safe for concurrent use.
+type Guard struct {
+	authenticator *access.Authenticator
+	audit         *access.Audit
+	now           func() time.Time
+	born          time.Time
+	refusals      *prometheus.CounterVec
+
+	state     atomic.Pointer[state]
+	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
+	routers   atomic.Int64              // that share the rates
+}
+
+// state is a policy and what follows from it.
+type state struct {
+	policy   *access.Policy      // nil until a driver has sent one
+	accounts map[string]*account // of the users, and the cluster, that have a quota
+	logins   logins
+	replaced chan struct{} // closed when there is a newer state
+}
+
+// Causes of refusals, used as metric labels.
+const (
+	causeCredentials = "credentials"
+	causeRights      = "rights"
+	causeRate        = "rate_quota"
+	causeKeys        = "key_quota"
+)
+
+// New returns a Guard that refuses everything until Enforce gives it a policy.
+func New(audit *access.Audit, now func() time.Time) *Guard {
+	g := &Guard{authenticator: access.NewAuthenticator(), audit: audit, now: now, born: now()}
+	g.refusals = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "miruvor_router_access_refusals_total", Help: "Requests refused for their credentials, rights or quotas, by cause.",
+	}, []string{"cause"})
+	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys} {
+		g.refusals.WithLabelValues(cause)
+	}
+	g.state.Store(&state{replaced: make(chan struct{})})
+	g.routers.Store(1)
+	return g
+}
+
+// Open returns the Guard of a cluster without users.
+func Open() *Guard {
+	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // only a file can fail
+	g := New(audit, time.Now)
+	g.Enforce(&pdpb.AccessPolicy{})
+	return g
+}
+
+// Enforce replaces the policy; nil confirms the current one. Only one goroutine may call it.
+func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
+	now := g.now()
+	g.confirmed.Store(&now)
+	if record == nil {
+		return
+	}
+	old, policy := g.state.Load(), access.Compile(record)
+	g.state.Store(&state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})})
+	close(old.replaced)
+}
+
+// Policy returns the current policy, or nil before the first.
+func (g *Guard) Policy() *access.Policy { return g.state.Load().policy }
+
+// Enabled reports whether the policy is known and requires authentication.
+func (g *Guard) Enabled() bool {
+	p := g.Policy()
+	return p != nil && p.Enabled()
+}
+
+// Await returns once the policy has at least this revision, or ctx has ended.
+func (g *Guard) Await(ctx context.Context, revision uint64) {
+	for s := g.state.Load(); s.policy == nil || s.policy.Record().Revision < revision; s = g.state.Load() {
+		select {
+		case <-s.replaced:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Age returns the time since a driver confirmed the policy, or -1 s before the first.
+func (g *Guard) Age() time.Duration {
+	if at := g.confirmed.Load(); at != nil {
+		return g.now().Sub(*at)
+	}
+	return -time.Second
+}
+
+// Authenticator bounds the router's password hashes.
+func (g *Guard) Authenticator() *access.Authenticator { return g.authenticator }
+
+// Register adds the metrics. No label names a user, because metrics need no credentials.
+func (g *Guard) Register(r prometheus.Registerer) {
+	gauge := func(name, help string, value func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_" + name, Help: help}, value)
+	}
+	r.MustRegister(g.refusals,
+		gauge("access_age_seconds", "Time since the placement driver confirmed users and roles; -1 before it did.",
+			func() float64 { return g.Age().Seconds() }),
+		gauge("access_revision", "Revision of the users and roles in force; -1 before the first.", func() float64 {
+			if p := g.Policy(); p != nil {
+				return float64(p.Record().Revision)
+			}
+			return -1
+		}),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "miruvor_router_password_hashes_total", Help: "Slow password hashes computed.",
+		}, func() float64 { return float64(g.authenticator.Hashes()) }),
+	)
+}

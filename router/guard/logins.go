@@ -1,0 +1,54 @@
+package guard
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/access"
+)
+
+const (
+	maxLogins    = 4096
+	maxNameBytes = 256 // longer than any user's name
+)
+
+// logins remembers the outcomes of authentication under one policy, failures too. Otherwise
+// one connection pool with an outdated password would keep the hash queue full for all users.
+type logins struct {
+	mu       sync.Mutex
+	outcomes map[loginKey]func() (access.Identity, error)
+}
+
+type loginKey struct {
+	user   string
+	secret [sha256.Size]byte
+}
+
+// authenticate checks credentials. Concurrent callers with the same ones share the check.
+func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, error) {
+	if len(c.User) > maxNameBytes || len(c.Secret) > access.MaxPasswordBytes {
+		return access.Identity{}, access.ErrBadCredentials
+	}
+	l, key := &s.logins, loginKey{c.User, sha256.Sum256([]byte(c.Secret))}
+	l.mu.Lock()
+	outcome := l.outcomes[key]
+	if outcome == nil {
+		if l.outcomes == nil || len(l.outcomes) >= maxLogins {
+			l.outcomes = map[loginKey]func() (access.Identity, error){}
+		}
+		outcome = sync.OnceValues(func() (access.Identity, error) {
+			return g.authenticator.Authenticate(context.Background(), s.policy, c, g.now()) // bounds its own wait
+		})
+		l.outcomes[key] = outcome
+	}
+	l.mu.Unlock()
+	id, err := outcome()
+	if errors.Is(err, access.ErrBusy) {
+		l.mu.Lock()
+		delete(l.outcomes, key)
+		l.mu.Unlock()
+	}
+	return id, err
+}

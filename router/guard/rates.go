@@ -1,0 +1,116 @@
+package guard
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// burst is how much unused rate a bucket saves up.
+	burst = time.Second
+	// maxDebt bounds how long large responses can lock an account.
+	maxDebt = time.Minute
+)
+
+// bucket is a token bucket that can go into debt, because the size of a response is not known
+// in advance and a batch may exceed any burst. A nil bucket has no limit.
+type bucket struct {
+	perSecond uint64       // over all routers
+	fullAt    atomic.Int64 // on the scale of Guard.uptime
+}
+
+// withRate returns b if it has this rate, else a full bucket.
+func (b *bucket) withRate(perSecond uint64) *bucket {
+	switch {
+	case perSecond == 0:
+		return nil
+	case b != nil && b.perSecond == perSecond:
+		return b
+	}
+	return &bucket{perSecond: perSecond}
+}
+
+// debt returns the time until the bucket admits requests again.
+func (b *bucket) debt(now time.Duration) time.Duration {
+	if b == nil {
+		return 0
+	}
+	return max(0, time.Duration(b.fullAt.Load())-now-burst+1)
+}
+
+func (b *bucket) spend(now time.Duration, amount int64) {
+	if b == nil || amount == 0 {
+		return
+	}
+	cost := time.Duration(min(float64(amount)*float64(time.Second)/float64(b.perSecond), float64(maxDebt)))
+	for {
+		old := b.fullAt.Load()
+		if b.fullAt.CompareAndSwap(old, int64(min(max(time.Duration(old), now)+cost, now+maxDebt))) {
+			return
+		}
+	}
+}
+
+// ShareAmong sets the number of routers. Each allows an equal part of every rate.
+func (g *Guard) ShareAmong(routers int) { g.routers.Store(int64(max(1, routers))) }
+
+func (g *Guard) uptime() time.Duration { return g.now().Sub(g.born) }
+
+// Metered reports whether a quota applied at the caller's last check. It does not block.
+func (c *Caller) Metered() bool {
+	v := c.view.Load()
+	return v != nil && len(v.accounts) > 0
+}
+
+// Charge admits a call as a whole and charges it, or refuses it with BUSY and charges nothing.
+// measure runs only if a quota applies. A call counts as one request for each key, at least one.
+func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.ErrorDetail {
+	v := c.current()
+	if len(v.accounts) == 0 {
+		return nil
+	}
+	action, keys, bytes := measure()
+	now, routers := c.guard.uptime(), c.guard.routers.Load()
+	for _, a := range v.accounts {
+		b, unit := a.requests, "requests"
+		if a.bytes.debt(now) > b.debt(now) {
+			b, unit = a.bytes, "bytes"
+		}
+		if debt := b.debt(now); debt > 0 {
+			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second, of which this router allows 1/%d: send less, or raise the quota",
+				a.owner, b.perSecond, unit, routers)
+			d.RetryAfterMs = uint32(debt.Milliseconds()) + 1
+			return check{v, c, action}.overQuota(a, causeRate, "", d)
+		}
+	}
+	for _, a := range v.accounts {
+		a.requests.spend(now, int64(max(1, keys))*routers)
+		a.bytes.spend(now, int64(bytes)*routers)
+	}
+	return nil
+}
+
+// ChargeResponse charges bytes that were read for the caller. It does not block.
+func (c *Caller) ChargeResponse(bytes int) {
+	if v := c.view.Load(); v != nil {
+		for _, a := range v.accounts {
+			a.bytes.spend(c.guard.uptime(), int64(bytes)*c.guard.routers.Load())
+		}
+	}
+}
+
+// Pace waits until the bytes charged so far are within the quotas. It slows down a running scan,
+// which a refusal would end.
+func (c *Caller) Pace(ctx context.Context) {
+	for _, a := range c.current().accounts {
+		if debt := a.bytes.debt(c.guard.uptime()); debt > 0 {
+			select {
+			case <-time.After(debt):
+			case <-ctx.Done():
+			}
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package guard
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Authorize refuses a request unless the caller has the rights for all its parts, and the
+// quotas of keys allow it. It charges nothing, so a request may be checked twice.
+func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
+		return nil
+	}
+	if d := k.call(r); d != nil {
+		return d
+	}
+	return k.session(r.Session)
+}
+
+// AuthorizeReads refuses unless the caller may read all the keys.
+func (c *Caller) AuthorizeReads(action string, keys [][]byte) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	for _, key := range keys {
+		if d := k.key(access.Read, key); d != nil {
+			return d
+		}
+	}
+	return c.Authenticate(action, "")
+}
+
+// AuthorizeSpan refuses unless the caller has a right on every possible key of a span.
+func (c *Caller) AuthorizeSpan(action string, need access.Right, s Span) *kvpb.ErrorDetail {
+	return c.begin(action).span(need, s)
+}
+
+// AuthorizeAdmin refuses a caller that does not administer the cluster.
+func (c *Caller) AuthorizeAdmin(action string) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	if k.allows((*access.User).Administers) {
+		return nil
+	}
+	return k.deny(access.Admin, "the cluster")
+}
+
+// AuthorizeChannel refuses unless the caller may subscribe (Read) or publish (Write) to a
+// channel, or to all channels with a prefix.
+func (c *Caller) AuthorizeChannel(action string, need access.Right, name []byte, isPrefix bool) *kvpb.ErrorDetail {
+	switch k := c.begin(action); {
+	case isPrefix && !k.allows(func(u *access.User) bool { return u.ChannelPrefix(need, name) }):
+		return k.deny(need, fmt.Sprintf("all channels with prefix %.64q", name))
+	case !k.allows(func(u *access.User) bool { return u.Channel(need, name) }):
+		return k.deny(need, fmt.Sprintf("channel %.64q", name))
+	}
+	return nil
+}
+
+// MayReceive reports whether the caller may see a channel and its messages. It records nothing.
+func (c *Caller) MayReceive(channel []byte) bool {
+	return c.current().allows(func(u *access.User) bool { return u.Channel(access.Read, channel) })
+}
+
+// Readable returns the spans that the caller may read, in key order. It refuses if there are none.
+func (c *Caller) Readable(action string) ([]Span, *kvpb.ErrorDetail) {
+	k := c.begin(action)
+	if k.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
+		return []Span{{}}, nil
+	}
+	if k.err == nil {
+		if spans := spansOf(k.user, access.Read); len(spans) > 0 {
+			return spans, nil
+		}
+	}
+	return nil, k.deny(access.Read, "some keys")
+}
+
+func (v *view) allows(has func(*access.User) bool) bool {
+	return v.err == nil && (v.user == nil || has(v.user))
+}
+
+// check judges one action under one policy.
+type check struct {
+	*view
+	caller *Caller
+	action string
+}
+
+func (c *Caller) begin(action string) check { return check{c.current(), c, action} }
+
+func (k check) call(r *kvpb.Request) *kvpb.ErrorDetail {
+	switch call := r.Call.(type) {
+	case *kvpb.Request_Get:
+		return k.key(access.Read, call.Get.GetKey())
+	case *kvpb.Request_ScanPage:
+		return k.span(access.Read, Span{call.ScanPage.GetStart(), call.ScanPage.GetEnd()})
+	case *kvpb.Request_DeletePage:
+		return k.span(access.Admin, Span{call.DeletePage.GetStart(), call.DeletePage.GetEnd()})
+	case *kvpb.Request_BatchWrite:
+		for _, w := range call.BatchWrite.GetWrites() {
+			if d := k.write(w); d != nil {
+				return d
+			}
+		}
+		return nil
+	case *kvpb.Request_Txn:
+		return k.txn(call.Txn)
+	}
+	return k.write(r)
+}
+
+// txn checks both branches, because only the shard knows which one will run.
+func (k check) txn(t *kvpb.TxnRequest) (d *kvpb.ErrorDetail) {
+	for _, compare := range t.GetCompare() {
+		if d = k.key(access.Read, compare.GetKey()); d != nil {
+			return d
+		}
+	}
+	for _, op := range slices.Concat(t.GetThenOps(), t.GetElseOps()) {
+		if get := op.GetGet(); get != nil {
+			d = k.key(access.Read, get.Key)
+		} else {
+			d = k.write(op.GetWrite())
+		}
+		if d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+func (k check) write(call write.Call) *kvpb.ErrorDetail {
+	w := write.Of(call)
+	if w.Op == 0 {
+		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "this router knows no right that allows this kind of request")
+	}
+	need := access.Write
+	if reveals(&w) {
+		need |= access.Read
+	}
+	if d := k.key(need, w.Key); d != nil || len(k.accounts) == 0 || !mayCreate(&w) {
+		return d
+	}
+	return k.roomForKey(w.Key)
+}
+
+// reveals reports whether the result of a write can show the stored value, as a failed
+// condition or a sum does. Operations that are not listed count as revealing.
+func reveals(w *write.Write) bool {
+	switch w.Op {
+	case command.Put, command.Delete, command.Append, command.SetRange, command.Expire:
+		// A transaction returns the record of a write that When prevented.
+		return w.ReturnPrevious || w.Condition != nil || w.When != kvpb.ExpireWhen_EXPIRE_WHEN_UNSPECIFIED
+	}
+	return true
+}
+
+func mayCreate(w *write.Write) bool {
+	_, byValue := w.Condition.GetIs().(*kvpb.Condition_Value)
+	mustExist := byValue || w.Condition.GetPresent() || w.Condition.GetVersion() != 0
+	return !mustExist && w.Op != command.Delete && w.Op != command.Expire
+}
+
+func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
+	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
+		return nil
+	}
+	return k.deny(need, describeKey(key))
+}
+
+func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
+	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
+		return nil
+	}
+	return k.deny(need, s.String())
+}
+
+// session refuses an ID that was evidently not drawn at random. A shard returns a stored outcome
+// to any request with its session, so the ID is the secret that protects it. Mixing the user
+// into the ID instead would apply a write twice if the policy changed between two attempts.
+func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
+	if id := s.GetClient(); k.user == nil || id == 0 || id > math.MaxUint32 {
+		return nil
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
+}
+
+func (k check) deny(need access.Right, target string) *kvpb.ErrorDetail {
+	if k.err != nil {
+		return k.caller.refuseCaller(k.view, k.action, target)
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for %s: it needs %v on %s", k.name, k.action, need, target)
+	return k.caller.refuse(k.view, causeRights, k.action, target, d)
+}
+
+func describeKey(key []byte) string { return fmt.Sprintf("key %.64q", key) }

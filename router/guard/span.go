@@ -1,0 +1,84 @@
+package guard
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// Span is the keys from Start up to, but without, End. An empty bound is open.
+type Span struct{ Start, End []byte }
+
+// All reports whether both bounds are open.
+func (s Span) All() bool { return len(s.Start)+len(s.End) == 0 }
+
+// String describes the span for errors and the audit log.
+func (s Span) String() string {
+	switch {
+	case s.All():
+		return "all keys"
+	case bytes.Equal(s.End, kvpb.PrefixEnd(s.Start)):
+		return fmt.Sprintf("all keys with prefix %.64q", s.Start)
+	case len(s.End) == 0:
+		return fmt.Sprintf("all keys from %.64q", s.Start)
+	}
+	return fmt.Sprintf("all keys from %.64q to %.64q", s.Start, s.End)
+}
+
+func (s Span) empty() bool { return len(s.End) > 0 && bytes.Compare(s.Start, s.End) >= 0 }
+
+func (s Span) endsBefore(other Span) bool {
+	return len(s.End) > 0 && (len(other.End) == 0 || bytes.Compare(s.End, other.End) < 0)
+}
+
+// coveredBy takes the result of spansOf.
+func (s Span) coveredBy(spans []Span) bool {
+	return slices.ContainsFunc(spans, func(outer Span) bool {
+		return bytes.Compare(outer.Start, s.Start) <= 0 && !outer.endsBefore(s)
+	})
+}
+
+// Within returns the intersections with spans that are not empty.
+func (s Span) Within(spans []Span) (parts []Span) {
+	for _, part := range spans {
+		if bytes.Compare(part.Start, s.Start) < 0 {
+			part.Start = s.Start
+		}
+		if s.endsBefore(part) {
+			part.End = s.End
+		}
+		if !part.empty() {
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
+// spansOf returns the keys on which a user has one right, sorted, with adjacent spans joined.
+func spansOf(u *access.User, right access.Right) []Span {
+	var spans []Span
+	for _, g := range u.Grants() {
+		switch {
+		case g.Channel || access.RightsOf(g)&right == 0 || len(g.Prefix) > command.MaxKey:
+		case g.Exact && len(g.Prefix) < command.MaxKey:
+			spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
+		default:
+			spans = append(spans, Span{g.Prefix, kvpb.PrefixEnd(g.Prefix)})
+		}
+	}
+	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
+	joined := spans[:0]
+	for _, s := range spans {
+		switch last := len(joined) - 1; {
+		case last < 0 || len(joined[last].End) > 0 && bytes.Compare(joined[last].End, s.Start) < 0:
+			joined = append(joined, s)
+		case joined[last].endsBefore(s):
+			joined[last].End = s.End
+		}
+	}
+	return joined
+}

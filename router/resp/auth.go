@@ -1,0 +1,185 @@
+package resp
+
+import (
+	"crypto/tls"
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// The texts of Redis. Clients compare them.
+const (
+	errNoAuth     = "NOAUTH Authentication required."
+	errWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
+)
+
+// needs is what a command requires apart from rights on keys and channels. The zero value
+// requires authentication.
+type needs struct {
+	public  bool // runs without authentication
+	admin   bool
+	metered bool // counts towards the quotas of rates
+}
+
+// classify derives the needs of a command and its subcommands from their flags.
+func (c *command) classify() {
+	c.needs = needs{
+		public: c.hasFlag("no_auth"), admin: c.hasFlag("admin"),
+		metered: c.hasFlag("write") || c.hasFlag("readonly") || c.group == "scripting",
+	}
+	switch c.name {
+	case "config|get": // libraries read it at the start, and it holds no secret
+		c.needs.admin = false
+	case "script|flush", "script|kill": // they affect other users
+		c.needs = needs{admin: true}
+	case "publish", "spublish", "watch":
+		c.needs.metered = true
+	}
+	for i := range c.subs {
+		c.subs[i].classify()
+	}
+}
+
+// handshake gives the client's certificate to the caller.
+func (c *conn) handshake() error {
+	secure, ok := c.net.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	if err := secure.Handshake(); err != nil {
+		return err
+	}
+	state := secure.ConnectionState()
+	c.caller.Present(&state, "")
+	return nil
+}
+
+// limitCommands keeps a client without credentials from using the memory that all clients share.
+func (c *conn) limitCommands() {
+	c.reader.limit, c.reader.overLimit = maxCommandBytes, errCommandTooLarge
+	if err := c.caller.Err(); err != nil && errors.Is(err, access.ErrNoCredentials) {
+		c.reader.limit, c.reader.overLimit = budget.FreeBytes, errNoAuth
+	}
+}
+
+// admit checks and charges a command that the client has sent. Like the permit methods, it
+// returns the error reply or "".
+func (c *conn) admit(cmd *command, args [][]byte) string {
+	if errText := c.permitCommand(cmd); errText != "" {
+		// Pools authenticate only when they connect, so a revoked connection must end.
+		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials)
+		return errText
+	}
+	if c.tx != txNone { // a refusal must fail the whole transaction
+		if errText := c.permit(cmd, args); errText != "" {
+			return errText
+		}
+	}
+	if !cmd.needs.metered {
+		return ""
+	}
+	return refusalText(c.caller.Charge(func() (action string, keys, bytes int) {
+		for _, a := range args {
+			bytes += len(a)
+		}
+		return cmd.name, len(cmd.keysOf(args)), bytes
+	}))
+}
+
+// permit checks a command that has not been planned. Any goroutine may call the permit methods.
+func (c *conn) permit(cmd *command, args [][]byte) string {
+	if errText := c.permitCommand(cmd); errText != "" || cmd.plan == nil {
+		return errText
+	}
+	p := planner{name: cmd.name}
+	cmd.plan(&p, args)
+	return c.permitRequests(cmd.name, p.asked)
+}
+
+// permitCommand checks all but the keys and channels.
+func (c *conn) permitCommand(cmd *command) string {
+	switch {
+	case cmd.needs.public:
+		return ""
+	case cmd.needs.admin:
+		return refusalText(c.caller.AuthorizeAdmin(cmd.name))
+	}
+	d := c.caller.Authenticate(cmd.name, "")
+	if d.GetReason() == kvpb.Reason_REASON_NOT_READY && cmd.hasFlag("loading") {
+		return "" // clients poll INFO until the router is ready
+	}
+	return refusalText(d)
+}
+
+// permitRequests checks all requests of a command before one starts, so a refusal has no effect.
+func (c *conn) permitRequests(name string, asked []keyRequest) string {
+	for i := range asked {
+		if d := c.caller.Authorize(name, asked[i].request); d != nil {
+			return refusalText(d)
+		}
+	}
+	return ""
+}
+
+func refusalText(d *kvpb.ErrorDetail) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Reason == kvpb.Reason_REASON_UNAUTHENTICATED:
+		return errNoAuth
+	}
+	return textOf(d)
+}
+
+func runAuth(c *conn, w *writer, args [][]byte) {
+	errText := errSyntax
+	switch len(args) {
+	case 2:
+		errText = c.login("auth", access.Credentials{Secret: string(args[1])})
+		if errText == errWrongPass && c.server.needsNoPassword() {
+			errText = errNoPassword
+		}
+	case 3:
+		errText = c.login("auth", access.Credentials{User: string(args[1]), Secret: string(args[2])})
+	}
+	if errText != "" {
+		w.fail(errText)
+		return
+	}
+	w.ok()
+}
+
+// login changes the connection's user. After a failure it keeps the one it had.
+func (c *conn) login(action string, credentials access.Credentials) string {
+	if p := c.server.config.Guard.Policy(); p == nil || len(p.Record().Users) > 0 {
+		if d := c.caller.Login(action, credentials); d.GetReason() != kvpb.Reason_REASON_UNAUTHENTICATED {
+			return refusalText(d)
+		}
+	}
+	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
+		return errWrongPass
+	}
+	c.caller.Logout() // as in Redis, any password fits a user that has none
+	return ""
+}
+
+// needsNoPassword reports whether clients without credentials are served. The policy must be known.
+func (s *Server) needsNoPassword() bool {
+	p := s.config.Guard.Policy()
+	u := p.User(access.DefaultUser)
+	return !p.Enabled() || u != nil && u.Record().Anonymous && !u.Record().Disabled
+}
+
+// greet authenticates HELLO, whose credentials are optional.
+func (c *conn) greet(credentials *access.Credentials) string {
+	if credentials != nil {
+		return c.login("hello", *credentials)
+	}
+	if c.caller.Authenticate("hello", "").GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
+		return "NOAUTH HELLO needs an authenticated connection: send AUTH first, or HELLO <proto> AUTH <user> <password>"
+	}
+	return ""
+}

@@ -1,0 +1,36 @@
+package rest
+
+import (
+	"net/http"
+
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+// authenticated adds the caller to the context of a route's requests. It refuses an unknown
+// caller before the body is read. The two routes that describe the API need no credentials.
+func (h *handler) authenticated(route route) route {
+	if route.pattern == "/{$}" || route.pattern == "/v1/openapi.json" {
+		return route
+	}
+	serve, action := route.serve, route.method+" "+route.pattern // the path may hold a value
+	route.serve = func(w http.ResponseWriter, r *http.Request) {
+		caller := h.config.Guard.NewCaller("http", remoteAddr{r})
+		caller.Present(r.TLS, r.Header.Get("Authorization"))
+		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
+			refuse(w, d)
+			return
+		}
+		serve(w, r.WithContext(guard.With(r.Context(), caller)))
+	}
+	return route
+}
+
+type remoteAddr struct{ request *http.Request }
+
+func (a remoteAddr) String() string { return a.request.RemoteAddr }
+
+// challenge names the schemes of authentication. Many clients send a password only after it.
+func challenge(w http.ResponseWriter) {
+	w.Header().Add("WWW-Authenticate", `Basic realm="miruvor", charset="UTF-8"`)
+	w.Header().Add("WWW-Authenticate", `Bearer realm="miruvor"`)
+}
