@@ -25,6 +25,11 @@ ETCD := $(TOOLS)/etcd
 BENCHSTAT := $(TOOLS)/benchstat
 GRPCURL := $(TOOLS)/grpcurl
 APIDIFF := $(TOOLS)/apidiff
+NFPM := $(TOOLS)/nfpm
+
+PREFIX ?= /usr/local
+# The Debian 12 that `make package-test` copies for each machine; made if it is missing.
+DEBIAN_ROOT ?= .cache/bookworm
 
 # The last release: its interfaces keep working (docs/compatibility.md).
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80
@@ -59,7 +64,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
+.PHONY: help deps build install dist package-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,6 +75,15 @@ deps: ## Install g++ and the RocksDB headers if they are missing (Debian 12).
 build: deps ## Build every binary into bin/.
 	@mkdir -p bin
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ $(MAINS)
+
+install: build ## Install programs, units, man pages and completion below PREFIX (/usr/local).
+	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
+
+dist: deps $(NFPM) ## Build a Debian package and a tarball with static binaries into dist/.
+	scripts/dist $(NFPM) $(COMMIT)
+
+package-test: dist ## Follow docs/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
+	scripts/package-test $(DEBIAN_ROOT)
 
 rocksdb: deps ## Build Debian's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
@@ -88,7 +102,7 @@ lint: lint-go lint-proto lint-compat ## Check style, correctness, generated code
 lint-go: deps $(GOLANGCI)
 	$(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
-	@for s in scripts/* .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
+	@for s in scripts/* deploy/package/setup deploy/package/p* .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
 lint-proto: $(BUF)
 	@PATH="$(TOOLS):$$PATH" scripts/proto-check
@@ -181,7 +195,7 @@ ci: ## Run what the continuous integration runs.
 	.ci/run
 
 clean: ## Remove what was built; data/ stays.
-	rm -rf bin .cache
+	rm -rf bin dist .cache
 
 $(GOLANGCI): tools/lint/go.mod tools/lint/go.sum
 	@echo "building the linters of tools/lint (once)"
@@ -211,6 +225,12 @@ $(APIDIFF): tools/apidiff/go.mod tools/apidiff/go.sum
 	@echo "building apidiff (once)"
 	@mkdir -p $(TOOLS)
 	@$(GO) build -C tools/apidiff -o $(APIDIFF) golang.org/x/exp/cmd/apidiff
+	@touch $@
+
+$(NFPM): tools/nfpm/go.mod tools/nfpm/go.sum
+	@echo "building nfpm (once)"
+	@mkdir -p $(TOOLS)
+	@$(GO) build -C tools/nfpm -o $(TOOLS)/ tool
 	@touch $@
 
 $(GRPCURL): tools/grpcurl/go.mod tools/grpcurl/go.sum

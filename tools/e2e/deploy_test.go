@@ -11,8 +11,8 @@ import (
 
 const deployDir = "../../deploy"
 
-// started is a command line of ours in a unit, a container or an environment
-// file: the binary and its flags.
+// started is a command line of ours in a unit or a container:
+// the binary and its flags.
 var (
 	started  = regexp.MustCompile(`miruvor-(pd|kvnode|router) ((?:--\S+[\s\n]*)+)`)
 	flagName = regexp.MustCompile(`--([a-z-]+)`)
@@ -43,14 +43,6 @@ func TestEndToEndDeployedFlagsExist(t *testing.T) {
 		for _, line := range lines {
 			check(file, line[1], line[2])
 		}
-	}
-	for part := range known {
-		file := "systemd/" + part + ".env"
-		_, flags, found := strings.Cut(deployed(t, file), "MIRUVOR_FLAGS=")
-		if !found {
-			t.Errorf("%s sets no flags", file)
-		}
-		check(file, part, flags)
 	}
 }
 

@@ -1,0 +1,30 @@
+# Configuration of miruvor-pd, miruvor-kvnode and miruvor-router. Each key is a flag:
+# see `man miruvor-kvnode`. Restart a daemon after a change.
+#
+# This is a cluster of ONE machine, with one copy of the data, on 127.0.0.1.
+# For three machines, replace the file BEFORE the first start: see docs/deploy.md.
+
+tls-ca: /etc/miruvor/certs/ca.pem
+tls-cert: /etc/miruvor/certs/node.pem
+tls-key: /etc/miruvor/certs/node.key
+# Only processes of the cluster may call stores and etcd.
+tls-require-role: true
+# A client with a password or token needs no certificate.
+tls-client-auth: optional
+
+pd:
+  addr: 127.0.0.1:7510
+  # The next three apply only when the cluster is created.
+  admin-password-file: /etc/miruvor/admin-password
+  initial-stores: 1 # one copy of the data; remove this line for three
+  raft-log: disk # the only copy must survive a power failure
+
+kvnode:
+  addr: 127.0.0.1:7610
+  pd: [127.0.0.1:7510]
+
+router:
+  addr: 127.0.0.1:7400
+  redis-addr: 127.0.0.1:7401
+  http-addr: 127.0.0.1:7402
+  pd: [127.0.0.1:7510]
