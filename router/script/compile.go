@@ -1,0 +1,167 @@
+package script
+
+import (
+	"crypto/sha1"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+
+	lua "github.com/yuin/gopher-lua"
+	"github.com/yuin/gopher-lua/parse"
+)
+
+// MaxSourceBytes is the size of the largest script.
+const MaxSourceBytes = 1 << 20
+
+// The compiler cannot be interrupted, so its input is bounded.
+const (
+	maxTokens    = 50_000
+	tokenBytes   = 1024 // the most that the parser needs for one
+	maxConstants = 5000 // the compiler searches them linearly
+	maxFunctions = 1000 // each takes 18 KiB while it is compiled
+	maxNesting   = 500
+
+	smallSourceBytes = 8 << 10
+	chunkName        = "user_script"
+)
+
+// largeCompilation lets one source above smallSourceBytes be compiled at a time.
+var largeCompilation sync.Mutex
+
+// Script is a compiled script. It is immutable.
+type Script struct {
+	SHA      string
+	Shebang  bool // it starts with #!lua
+	NoWrites bool // it has the flag no-writes
+	Size     int  // bytes of memory that it holds
+	proto    *lua.FunctionProto
+}
+
+// SHA returns the name by which EVALSHA knows a source.
+func SHA(source []byte) string {
+	sum := sha1.Sum(source)
+	return hex.EncodeToString(sum[:])
+}
+
+// Compile compiles a script. Its errors are of type Error.
+func Compile(source []byte) (*Script, error) {
+	s := &Script{SHA: SHA(source)}
+	body, err := s.readShebang(string(source))
+	if err != nil {
+		return nil, err
+	}
+	if len(body) > smallSourceBytes {
+		largeCompilation.Lock()
+		defer largeCompilation.Unlock()
+	}
+	if s.proto, err = compile(body, chunkName); err != nil {
+		return nil, Error("ERR Error compiling script (new function): " + err.Error())
+	}
+	m := marker{seen: map[any]bool{}}
+	m.scanCode(s.proto)
+	s.Size = m.bytes
+	return s, nil
+}
+
+// readShebang returns the source with its first line emptied if that is a shebang.
+func (s *Script) readShebang(source string) (string, error) {
+	if s.Shebang = strings.HasPrefix(source, "#!"); !s.Shebang {
+		return source, nil
+	}
+	end := strings.IndexByte(source, '\n')
+	if end < 0 || end > smallSourceBytes {
+		return "", Error("ERR Invalid script shebang")
+	}
+	words := strings.Fields(source[:end])
+	if words[0] != "#!lua" {
+		return "", Error("ERR Unexpected engine in script shebang: " + words[0])
+	}
+	for _, option := range words[1:] {
+		flags, ok := strings.CutPrefix(option, "flags=")
+		if !ok {
+			return "", Error("ERR Unknown lua shebang option: " + option)
+		}
+		if flags == "" {
+			continue
+		}
+		for flag := range strings.SplitSeq(flags, ",") {
+			switch flag {
+			case "no-writes":
+				s.NoWrites = true
+			case "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys":
+			default:
+				return "", Error("ERR Unexpected flag in script shebang: " + flag)
+			}
+		}
+	}
+	return source[end:], nil
+}
+
+func compile(source, name string) (proto *lua.FunctionProto, err error) {
+	defer func() {
+		if failure := recover(); failure != nil {
+			err = fmt.Errorf("%s:%v", name, failure)
+		}
+	}()
+	if len(source) > MaxSourceBytes || tooManyTokens(source) {
+		refuse(1, "script has more than %d bytes or %d tokens: pass data as arguments", MaxSourceBytes, maxTokens)
+	}
+	chunk, err := parse.Parse(strings.NewReader(source), name)
+	if syntax, ok := errors.AsType[*parse.Error](err); ok {
+		if syntax.Pos.Line == parse.EOF {
+			syntax.Pos.Line, syntax.Token = 1+strings.Count(source, "\n"), "<eof>"
+		}
+		refuse(syntax.Pos.Line, "%s near '%.80s'", syntax.Message, syntax.Token)
+	} else if err != nil {
+		return nil, err
+	}
+	r := rewriter{constants: map[string]bool{}}
+	proto, err = lua.Compile(r.block(chunk), name)
+	if failure, ok := errors.AsType[*lua.CompileError](err); ok {
+		refuse(max(failure.Line, 1), "%s", failure.Message)
+	} else if err != nil {
+		return nil, err
+	}
+	link(proto)
+	return proto, nil
+}
+
+// refuse ends compile with an error.
+func refuse(line int, format string, args ...any) {
+	panic(fmt.Sprintf("%d: %s", line, fmt.Sprintf(format, args...)))
+}
+
+func tooManyTokens(source string) bool {
+	if len(source) <= maxTokens {
+		return false
+	}
+	scanner := parse.NewScanner(strings.NewReader(source), "")
+	for range maxTokens + 1 {
+		if token, err := scanner.Scan(&parse.Lexer{}); err != nil || token.Type == parse.EOF {
+			return false
+		}
+	}
+	return true
+}
+
+// link puts the operators in the place of their names, and drops what runs do not need.
+func link(p *lua.FunctionProto) {
+	if len(p.DbgUpvalues) > math.MaxUint8 {
+		refuse(p.LineDefined, "function has more than %d upvalues", math.MaxUint8)
+	}
+	for i, k := range p.Constants {
+		if name, ok := strings.CutPrefix(k.String(), operatorPrefix); ok {
+			p.Constants[i] = operators.RawGetString(name)
+		}
+	}
+	p.IsVarArg &^= lua.VarArgNeedsArg // see packVarargs
+	p.Code, p.DbgSourcePositions = slices.Clone(p.Code), slices.Clone(p.DbgSourcePositions)
+	p.DbgCalls, p.DbgLocals, p.DbgUpvalues = nil, nil, nil
+	for _, inner := range p.FunctionPrototypes {
+		link(inner)
+	}
+}

@@ -1,0 +1,17 @@
+// Package script runs the Lua 5.1 scripts of EVAL in the environment of Redis 7.
+//
+// The parser, compiler and virtual machine are those of gopher-lua. It has no
+// memory limit and no read-only tables, and its library functions cannot be
+// interrupted. This package therefore adds three things:
+//
+//   - rewrite.go turns every operation that allocates or writes to a table into
+//     a call of a Go function, an operator (operators.go).
+//   - The libraries charge memory before they allocate, check for cancellation
+//     in their loops, and convert numbers as C does.
+//   - memory.go measures what is still reachable once the charges reach the limit.
+//
+// Scripts and libraries are immutable and shared. A state belongs to one run at
+// a time, and a script cannot write to anything that outlives its run.
+//
+// Commands go to a callback. The package imports nothing else of the router.
+package script

@@ -1,0 +1,134 @@
+package script
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	lua "github.com/yuin/gopher-lua"
+	"golang.org/x/time/rate"
+)
+
+// Defaults of Config.
+const (
+	DefaultTimeout  = 5 * time.Second
+	DefaultMaxBytes = 64 << 20
+)
+
+// Error is the whole text of an error reply.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// ErrKilled is the cause with which SCRIPT KILL cancels a run.
+const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
+
+// Config bounds each run. Zero fields take their defaults.
+type Config struct {
+	Timeout  time.Duration // includes the time that commands take
+	MaxBytes int64         // of reachable values, the reply included
+	Log      *slog.Logger  // for redis.log
+}
+
+// Request is the input of one run.
+type Request struct {
+	Keys, Args [][]byte
+	// Proto is the RESP version of the reply, 2 or 3.
+	Proto int
+	// Call runs a command and returns its reply in RESP version proto. It may
+	// keep args and reuse the reply's buffer. An error aborts the run.
+	Call func(args [][]byte, proto int) (reply []byte, err error)
+	// Allowed answers redis.acl_check_cmd. Nil allows everything.
+	Allowed func(args [][]byte) (allowed, known bool)
+}
+
+// Engine runs scripts. It is safe for concurrent use.
+type Engine struct {
+	cfg                   Config
+	errTimeout, errMemory error
+	globals, stringMeta   *lua.LTable
+	states                sync.Pool
+	largeRuns             chan struct{} // a semaphore, see smallRunBytes
+	logRate               *rate.Limiter
+}
+
+// NewEngine returns an engine. It needs no closing.
+func NewEngine(cfg Config) *Engine {
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, DefaultMaxBytes)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	const exceeded = "ERR Script exceeded the %s limit of %s and had no effect: split the work into smaller scripts"
+	e := &Engine{
+		cfg:        cfg,
+		errTimeout: Error(fmt.Sprintf(exceeded, "time", cfg.Timeout)),
+		errMemory:  Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
+		globals:    baseLibrary(),
+		largeRuns:  make(chan struct{}, maxLargeRuns),
+		logRate:    rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
+	}
+	e.stringMeta = stringMetatable(e.globals.RawGetString("string"))
+	e.states.New = func() any { return newState(e) }
+	return e
+}
+
+// Run runs a script on the caller's goroutine and appends its reply to dst. A
+// script that raises an error yields an error reply and a nil error.
+//
+// A non-nil error means that the run was aborted, and the caller must discard its
+// writes. It is the error of req.Call, the cause of ctx, or an Error for a limit.
+func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, e.cfg.Timeout, e.errTimeout)
+	defer cancel()
+	s := e.states.Get().(*state)
+	s.run = run{
+		ctx: ctx, done: ctx.Done(), script: script, req: req, reply: dst, proto: 2,
+		json: defaultJSONOptions, memory: memory{measureAt: min(smallRunBytes, e.cfg.MaxBytes)},
+	}
+	defer s.release()
+
+	thread := s.threads[0]
+	thread.Push(s.enter)
+	thread.Push(s.main)
+	thrown := s.protect(thread)
+	switch {
+	case s.aborted != nil:
+		return dst, s.aborted
+	case thrown != nil:
+		return appendLine(dst, '-', s.describe(thrown)), nil
+	}
+	return s.reply, nil
+}
+
+// runMain calls the script and encodes its result. Both count against the limits.
+func runMain(c call) int {
+	c.globals.RawSetString("KEYS", c.stringList(c.req.Keys))
+	c.globals.RawSetString("ARGV", c.stringList(c.req.Args))
+	c.scratch = 0
+	result := c.invoke(c.NewFunctionFromProto(c.script.proto))
+	c.Push(result)
+	c.reply = c.appendReply(c.reply, result, 0)
+	return 0
+}
+
+func (c call) stringList(words [][]byte) *lua.LTable {
+	t := c.newTable(len(words))
+	for _, w := range words {
+		t.Append(c.newString(w))
+	}
+	return t
+}
+
+// describe returns the error reply for a value that no pcall caught.
+func (s *state) describe(thrown lua.LValue) string {
+	text := "ERR unknown error"
+	if t, ok := thrown.(*lua.LTable); !ok {
+		text = "ERR " + display(thrown)
+	} else if message, ok := toString(t.RawGetString("err")); ok {
+		text = message
+	}
+	return fmt.Sprintf("%s script: %s, on @%s.", cString(text), s.script.SHA, cmp.Or(s.thrownAt, chunkName+":1"))
+}

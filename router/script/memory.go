@@ -1,0 +1,211 @@
+package script
+
+import (
+	"reflect"
+	"strings"
+	"unsafe"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// Only maxLargeRuns runs of an engine hold more than smallRunBytes at a time. The
+// others wait, so many connections cannot each take Config.MaxBytes.
+const (
+	smallRunBytes = 1 << 20
+	maxLargeRuns  = 4
+)
+
+// What gopher-lua's values take on the Go heap, rounded up.
+const (
+	slotBytes     = 16
+	boxBytes      = 16 // a number, or the header of a string
+	tableBytes    = 160
+	hashBytes     = 640 // the maps of a table with any key outside its array
+	hashKeyBytes  = 160
+	functionBytes = 64
+	upvalueBytes  = 320 // a number in it keeps a block of 32 alive
+	threadBytes   = 96 * maxCallDepth
+)
+
+// memory is the account of a run. Go does not report what it frees, so used only
+// grows until it passes measureAt, and is then set to what is still reachable.
+type memory struct {
+	used, measureAt int64
+	scratch         int64 // charged by Go functions that have not returned: not reachable from Lua yet
+	large           bool  // the run holds one of Engine.largeRuns
+}
+
+// charge accounts for n bytes that the caller is about to allocate.
+func (s *state) charge(n int) {
+	s.poll()
+	s.scratch += int64(n)
+	s.used += int64(n)
+	if s.used <= s.measureAt {
+		return
+	}
+	s.used = s.scratch + s.reachableBytes()
+	limit := s.engine.cfg.MaxBytes
+	if s.used > limit {
+		s.abort(s.engine.errMemory)
+	}
+	if s.used > smallRunBytes && !s.large {
+		select {
+		case s.engine.largeRuns <- struct{}{}:
+			s.large = true
+		case <-s.done:
+			s.poll()
+		}
+	}
+	if !s.large {
+		limit = min(limit, smallRunBytes)
+	}
+	// The margin keeps a run near its limit from being measured at every step.
+	s.measureAt = max(limit, s.used+limit/4)
+}
+
+// grow makes room for n more bytes.
+func (s *state) grow(buf []byte, n int) []byte {
+	if len(buf)+n <= cap(buf) {
+		s.poll()
+		return buf
+	}
+	size := len(buf) + max(n, len(buf)/2, 64)
+	s.charge(size - cap(buf))
+	return append(make([]byte, 0, size), buf...)
+}
+
+func (s *state) write(buf []byte, text string) []byte { return append(s.grow(buf, len(text)), text...) }
+
+func (s *state) newString(b []byte) lua.LValue {
+	s.charge(boxBytes + len(b))
+	return lua.LString(b)
+}
+
+// substring copies, because a slice would keep the whole string alive unseen.
+func (s *state) substring(part string) lua.LValue {
+	s.charge(boxBytes + len(part))
+	return lua.LString(strings.Clone(part))
+}
+
+func (s *state) reachableBytes() int64 {
+	m := marker{seen: map[any]bool{}}
+	m.mark(s.globals)
+	for _, thread := range s.threads {
+		m.bytes += threadBytes + stackBytes(thread)
+		for _, v := range stackOf(thread) {
+			m.mark(v)
+		}
+	}
+	for len(m.queue) > 0 {
+		s.poll()
+		last := len(m.queue) - 1
+		v := m.queue[last]
+		m.queue = m.queue[:last]
+		switch v := v.(type) {
+		case *lua.LTable:
+			m.scanTable(v)
+		case *lua.LFunction:
+			m.scanFunction(v)
+		}
+	}
+	return int64(m.bytes)
+}
+
+// marker adds up values, each once, like the mark phase of a garbage collector.
+type marker struct {
+	bytes int
+	seen  map[any]bool
+	queue []lua.LValue
+}
+
+func (m *marker) first(pointer any) bool {
+	before := len(m.seen)
+	m.seen[pointer] = true
+	return len(m.seen) > before
+}
+
+func (m *marker) mark(v lua.LValue) {
+	switch v := v.(type) {
+	case lua.LNumber:
+		m.bytes += boxBytes
+	case lua.LString:
+		m.bytes += boxBytes
+		// Remembering a short string would cost more than it holds.
+		if len(v) < 64 || m.first(unsafe.StringData(string(v))) {
+			m.bytes += len(v)
+		}
+	case *lua.LTable, *lua.LFunction:
+		if m.first(v) {
+			m.queue = append(m.queue, v)
+		}
+	}
+}
+
+func (m *marker) scanTable(t *lua.LTable) {
+	if t.Metatable == readOnly {
+		return
+	}
+	keys := keysOf(t)
+	m.bytes += tableBytes + cap(arrayOf(t))*slotBytes + min(len(keys), 1)*hashBytes + len(keys)*hashKeyBytes
+	m.mark(t.Metatable)
+	for _, k := range keys {
+		m.mark(k)
+	}
+	t.ForEach(func(k, v lua.LValue) {
+		if text, ok := k.(lua.LString); ok {
+			m.mark(text) // may be another copy than the one in keys
+		}
+		m.mark(v)
+	})
+}
+
+func (m *marker) scanFunction(f *lua.LFunction) {
+	m.bytes += functionBytes + len(f.Upvalues)*upvalueBytes
+	for _, u := range f.Upvalues {
+		m.mark(u.Value())
+	}
+	if !f.IsG {
+		m.scanCode(f.Proto)
+	}
+}
+
+func (m *marker) scanCode(p *lua.FunctionProto) {
+	if !m.first(p) {
+		return
+	}
+	m.bytes += 2048 + 12*len(p.Code) + 4*slotBytes*len(p.Constants)
+	for _, k := range p.Constants {
+		m.mark(k)
+	}
+	for _, inner := range p.FunctionPrototypes {
+		m.scanCode(inner)
+	}
+}
+
+// gopher-lua does not export three slices that hold memory. They are only read here.
+var (
+	arrayField = sliceField(reflect.TypeFor[lua.LTable](), "array")
+	keysField  = sliceField(reflect.TypeFor[lua.LTable](), "keys")
+
+	registryField, _ = reflect.TypeFor[lua.LState]().FieldByName("reg")
+	stackField       = sliceField(registryField.Type.Elem(), "array")
+)
+
+func sliceField(owner reflect.Type, name string) func(unsafe.Pointer) []lua.LValue {
+	field, _ := owner.FieldByName(name)
+	if field.Type != reflect.TypeFor[[]lua.LValue]() {
+		panic("script: this version of gopher-lua has no slice " + owner.Name() + "." + name)
+	}
+	return func(p unsafe.Pointer) []lua.LValue { return *(*[]lua.LValue)(unsafe.Add(p, field.Offset)) }
+}
+
+func arrayOf(t *lua.LTable) []lua.LValue { return arrayField(unsafe.Pointer(t)) }
+
+// keysOf returns the keys outside the array, including all that were ever deleted.
+func keysOf(t *lua.LTable) []lua.LValue { return keysField(unsafe.Pointer(t)) }
+
+func stackOf(thread *lua.LState) []lua.LValue {
+	return stackField(reflect.ValueOf(thread).Elem().FieldByIndex(registryField.Index).UnsafePointer())
+}
+
+func stackBytes(thread *lua.LState) int { return len(stackOf(thread)) * slotBytes }

@@ -1,0 +1,95 @@
+package script
+
+import (
+	"errors"
+	"math"
+	"strconv"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+const (
+	luaDigits   = 14 // of tostring and concatenation
+	exactDigits = 17 // of command arguments and double replies
+	spaces      = " \t\n\v\f\r"
+)
+
+// formatNumber is C's %.*g.
+func formatNumber(n float64, digits int) string {
+	switch {
+	case finite(n):
+		return strconv.FormatFloat(n, 'g', digits, 64)
+	case math.IsNaN(n) && math.Signbit(n):
+		return "-nan"
+	case math.IsNaN(n):
+		return "nan"
+	case n < 0:
+		return "-inf"
+	}
+	return "inf"
+}
+
+func finite(n float64) bool { return !math.IsNaN(n) && !math.IsInf(n, 0) }
+
+// parseNumber is C's strtod on a whole string.
+func parseNumber(s string) (float64, bool) {
+	s = strings.Trim(cString(s), spaces)
+	if strings.ContainsAny(s, "xX") && !strings.ContainsAny(s, "pP") {
+		s += "p0"
+	}
+	n, err := strconv.ParseFloat(s, 64)
+	return n, (err == nil || errors.Is(err, strconv.ErrRange)) && !strings.Contains(s, "_")
+}
+
+// truncate converts as C does on x86, whatever the platform.
+func truncate(n float64) int64 {
+	if n >= -1<<63 && n < 1<<63 {
+		return int64(n)
+	}
+	return math.MinInt64
+}
+
+func truncateUnsigned(n float64) uint64 {
+	if n >= 1<<63 {
+		return uint64(truncate(n-1<<63)) ^ 1<<63
+	}
+	return uint64(truncate(n))
+}
+
+func toNumber(v lua.LValue) (float64, bool) {
+	switch v := v.(type) {
+	case lua.LNumber:
+		return float64(v), true
+	case lua.LString:
+		return parseNumber(string(v))
+	}
+	return 0, false
+}
+
+func toString(v lua.LValue) (string, bool) {
+	switch v := v.(type) {
+	case lua.LString:
+		return string(v), true
+	case lua.LNumber:
+		return formatNumber(float64(v), luaDigits), true
+	}
+	return "", false
+}
+
+// display is tostring without metamethods.
+func display(v lua.LValue) string {
+	if s, ok := toString(v); ok {
+		return s
+	}
+	if v == jsonNull {
+		return "userdata: (nil)"
+	}
+	return v.String()
+}
+
+// cString cuts s at its first zero byte.
+func cString(s string) string {
+	s, _, _ = strings.Cut(s, "\x00")
+	return s
+}

@@ -1,0 +1,196 @@
+package script
+
+import (
+	"math"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// operators are the functions that rewritten code calls. Scripts cannot name them.
+var operators = library(functions{
+	"get":       func(c call) int { return c.results(c.index(c.Get(1), c.Get(2))) },
+	"set":       func(c call) int { c.assign(c.Get(1), c.Get(2), c.Get(3)); return 0 },
+	"setGlobal": func(c call) int { c.fail(readOnlyMessage); return 0 },
+	"values":    func(c call) int { return c.GetTop() },
+	"modulo":    arithmetic("__mod", func(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }),
+	"concat":    concat,
+	"table":     construct,
+	"closure":   chargeClosure,
+	"forNumber": forNumber,
+	"arg":       packVarargs,
+})
+
+const maxMetatableChain = 100
+
+func (c call) index(object, key lua.LValue) lua.LValue {
+	for range maxMetatableChain {
+		t, isTable := object.(*lua.LTable)
+		if isTable {
+			if v := rawGet(t, key); v != lua.LNil {
+				return v
+			}
+		}
+		handler := c.GetMetaField(object, "__index")
+		switch {
+		case handler == lua.LNil && isTable:
+			return lua.LNil
+		case handler == lua.LNil:
+			c.fail("attempt to index a %s value", object.Type())
+		case handler.Type() == lua.LTFunction:
+			return c.invoke(handler, object, key)
+		}
+		object = handler
+		c.poll()
+	}
+	c.fail("loop in gettable")
+	return nil
+}
+
+func (c call) assign(object, key, v lua.LValue) {
+	for range maxMetatableChain {
+		t, isTable := object.(*lua.LTable)
+		handler := c.GetMetaField(object, "__newindex")
+		switch {
+		case !isTable:
+			c.fail("attempt to index a %s value", object.Type())
+		case !c.writable(t):
+			c.fail(readOnlyMessage)
+		case handler == lua.LNil || rawGet(t, key) != lua.LNil:
+			c.rawSet(t, key, v)
+			return
+		case handler.Type() == lua.LTFunction:
+			c.invoke(handler, object, key, v)
+			return
+		}
+		object = handler
+		c.poll()
+	}
+	c.fail("loop in settable")
+}
+
+// stringMetatable also takes over arithmetic on strings, where the virtual
+// machine would read "010" as 8.
+func stringMetatable(methods lua.LValue) *lua.LTable {
+	t := library(functions{
+		"__add": arithmetic("__add", func(a, b float64) float64 { return a + b }),
+		"__sub": arithmetic("__sub", func(a, b float64) float64 { return a - b }),
+		"__mul": arithmetic("__mul", func(a, b float64) float64 { return a * b }),
+		"__div": arithmetic("__div", func(a, b float64) float64 { return a / b }),
+		"__pow": arithmetic("__pow", math.Pow),
+		"__unm": arithmetic("__unm", func(a, _ float64) float64 { return -a }),
+	})
+	t.RawSetString("__index", methods)
+	return t
+}
+
+func arithmetic(event string, f func(a, b float64) float64) func(call) int {
+	return func(c call) int {
+		left, right := c.Get(1), c.Get(-1)
+		a, leftOK := toNumber(left)
+		b, rightOK := toNumber(right)
+		if leftOK && rightOK {
+			return c.results(lua.LNumber(f(a, b)))
+		}
+		return c.results(c.metamethod(event, "perform arithmetic on", left, right, leftOK))
+	}
+}
+
+// metamethod applies a binary operator to operands that do not fit it.
+func (c call) metamethod(event, verb string, left, right lua.LValue, leftFits bool) lua.LValue {
+	for _, v := range []lua.LValue{left, right} {
+		if handler := c.GetMetaField(v, event); handler != lua.LNil && v.Type() == lua.LTTable {
+			return c.invoke(handler, left, right)
+		}
+	}
+	if leftFits {
+		left = right
+	}
+	c.fail("attempt to %s a %s value", verb, left.Type())
+	return nil
+}
+
+// concat joins its arguments from the right, adjacent strings and numbers at once.
+func concat(c call) int {
+	for top := c.GetTop(); top > 1; top = c.GetTop() {
+		first := top + 1
+		for first > 1 && lua.LVCanConvToString(c.Get(first-1)) {
+			first--
+		}
+		if first >= top {
+			first = top - 1
+			left := c.Get(first)
+			c.Replace(first, c.metamethod("__concat", "concatenate", left, c.Get(top), lua.LVCanConvToString(left)))
+		} else {
+			parts, size := make([]string, 0, 8), boxBytes
+			for i := first; i <= top; i++ {
+				parts = append(parts, c.text(i))
+				size += len(parts[i-first])
+			}
+			c.charge(size)
+			c.Replace(first, lua.LString(strings.Join(parts, "")))
+		}
+		c.SetTop(first)
+	}
+	return 1
+}
+
+// The layout of a table constructor has one of these for each field.
+const (
+	positionalField = "p"
+	keyedField      = "k"
+)
+
+// construct builds a table from a layout and the keys and values of its fields.
+// These are arguments from the third on, or a list in the second if they are too
+// many. Further arguments are the results of a final call or "...".
+func construct(c call) int {
+	layout := c.text(1)
+	values := make([]lua.LValue, 0, 16)
+	if list, ok := c.Get(2).(*lua.LTable); ok {
+		values = append(values, arrayOf(list)...)
+	}
+	for i := 3; i <= c.GetTop(); i++ {
+		values = append(values, c.Get(i))
+	}
+	length := len(values) - 2*strings.Count(layout, keyedField)
+	t := c.newTable(length)
+	keyed := make([]lua.LValue, 0, 16)
+	for field := 0; len(values) > 0; field++ {
+		if field < len(layout) && layout[field] == keyedField[0] {
+			keyed, values = append(keyed, values[:2]...), values[2:]
+		} else {
+			t.RawSetInt(len(arrayOf(t))+1, detach(values[0]))
+			values = values[1:]
+		}
+	}
+	for ; len(keyed) > 0; keyed = keyed[2:] {
+		if i, ok := arrayIndex(keyed[0]); !ok || i > length { // positional fields win
+			c.rawSet(t, keyed[0], keyed[1])
+		}
+	}
+	return c.results(t)
+}
+
+func chargeClosure(c call) int {
+	c.charge(functionBytes + len(c.function(1).Upvalues)*upvalueBytes)
+	return 1
+}
+
+func forNumber(c call) int {
+	n, ok := toNumber(c.Get(1))
+	if !ok {
+		c.fail("'for' %s must be a number", c.text(2))
+	}
+	return c.results(lua.LNumber(n))
+}
+
+// packVarargs builds the table arg that Lua 5.1 gives to variadic functions.
+func packVarargs(c call) int {
+	t := c.newTable(c.GetTop())
+	for i := 1; i <= c.GetTop(); i++ {
+		t.RawSetInt(i, detach(c.Get(i)))
+	}
+	c.rawSet(t, lua.LString("n"), lua.LNumber(c.GetTop()))
+	return c.results(t)
+}

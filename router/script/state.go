@@ -1,0 +1,214 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+const (
+	maxCallDepth   = 1024 // of one thread; the frames are allocated at once
+	maxStackSlots  = 1 << 16
+	maxPcallDepth  = 64
+	maxIdleThreads = 3
+	maxResults     = 8000 // of unpack and its like, as in Redis
+)
+
+// state is an interpreter that runs reuse.
+type state struct {
+	engine      *Engine
+	globals     *lua.LTable
+	enter, main *lua.LFunction
+	// threads[n] runs the code inside n pcalls. On an error gopher-lua closes all
+	// upvalues of a thread, which would detach closures outside the pcall from
+	// their variables if they shared its thread.
+	threads []*lua.LState
+	run
+}
+
+// run is the part of a state that is cleared after each script.
+type run struct {
+	ctx    context.Context
+	done   <-chan struct{}
+	script *Script
+	req    Request
+	reply  []byte
+	memory
+
+	proto  int // set by redis.setresp
+	json   jsonOptions
+	seed   uint64 // of math.random
+	seeded bool
+
+	pcalls   int
+	throwing bool   // the error under way is from throw, not from the virtual machine
+	thrownAt string // source and line of the last error
+	aborted  error
+}
+
+// threadContext leads from a thread to its state. The virtual machine polls it
+// before every instruction.
+type threadContext struct {
+	context.Context
+	state *state
+}
+
+func (t *threadContext) Done() <-chan struct{} { return t.state.done }
+func (t *threadContext) Err() error            { return t.state.ctx.Err() }
+
+func newState(e *Engine) *state {
+	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
+	for k, v := range entries(e.globals) {
+		s.globals.RawSet(k, v)
+	}
+	s.globals.RawSetString("_G", s.globals)
+	s.globals.Metatable = library(functions{"__index": missingGlobal})
+	onError := s.onError
+	s.enter = native("pcall", func(c call) int {
+		c.Panic = onError // PCall has just replaced it
+		c.Call(c.GetTop()-1, lua.MultRet)
+		return c.GetTop()
+	})
+	s.addThread()
+	return s
+}
+
+func (s *state) addThread() {
+	thread := lua.NewState(lua.Options{
+		SkipOpenLibs: true, CallStackSize: maxCallDepth,
+		RegistrySize: 256, RegistryGrowStep: 2048, RegistryMaxSize: maxStackSlots,
+	})
+	thread.Env, thread.G.Global = s.globals, s.globals
+	thread.SetMetatable(lua.LString(""), s.engine.stringMeta)
+	thread.SetContext(&threadContext{context.Background(), s})
+	s.threads = append(s.threads, thread)
+}
+
+// release ends a run. Only a small state that ended in order is reused.
+func (s *state) release() {
+	if s.large {
+		<-s.engine.largeRuns
+	}
+	if s.large || s.aborted != nil || len(s.threads) > maxIdleThreads {
+		return
+	}
+	s.globals.RawSetString("KEYS", lua.LFalse)
+	s.globals.RawSetString("ARGV", lua.LFalse)
+	s.run = run{}
+	s.engine.states.Put(s)
+}
+
+// protect runs a thread whose stack holds s.enter, a function and its arguments.
+// It returns the value thrown, or nil with the results on the stack.
+func (s *state) protect(thread *lua.LState) lua.LValue {
+	failure, failed := errors.AsType[*lua.ApiError](thread.PCall(thread.GetTop()-1, lua.MultRet, nil))
+	switch {
+	case !failed:
+		return nil
+	case s.aborted != nil:
+	case s.ctx.Err() != nil:
+		s.aborted = context.Cause(s.ctx)
+	case failure.Type == lua.ApiErrorPanic:
+		s.aborted = Error("ERR Script failed in the interpreter and had no effect: " + failure.Object.String())
+	}
+	return failure.Object
+}
+
+// vmErrors translates the messages of the virtual machine to those of Lua 5.1.
+var vmErrors = []struct {
+	pattern *regexp.Regexp
+	text    string
+}{
+	{regexp.MustCompile(`(?s)index a non-table object\((\w+)\) with key .*`), "index a $1 value"},
+	{regexp.MustCompile(`cannot perform \w+ operation between (?:number and )?(\w+).*`), "attempt to perform arithmetic on a $1 value"},
+	{regexp.MustCompile(`__unm undefined`), "attempt to perform arithmetic on a value that is not a number"},
+	{regexp.MustCompile(`__len undefined`), "attempt to get length of a value that is not a table or string"},
+	{regexp.MustCompile(`compare (?:(nil) with nil|(table) with table|(boolean) with boolean)`), "compare two $1$2$3 values"},
+	{regexp.MustCompile(`registry overflow`), "stack overflow"},
+}
+
+// onError runs before an error unwinds the stack.
+func (s *state) onError(thread *lua.LState) {
+	thrown := thread.Get(-1)
+	if !s.throwing {
+		text := thrown.String()
+		for _, e := range vmErrors {
+			text = e.pattern.ReplaceAllString(text, e.text)
+		}
+		thrown = lua.LString(strings.TrimSpace(text))
+	}
+	s.throwing = false
+	if s.thrownAt = position(thread, 0); s.thrownAt == "" {
+		s.thrownAt = position(thread, 1)
+	}
+	unwind(thrown)
+}
+
+// unwind leaves through the nearest protect. Without a StackTrace, gopher-lua
+// would build one with a line for every tail call ever made.
+func unwind(thrown lua.LValue) {
+	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: thrown, StackTrace: "omitted"})
+}
+
+// position returns "source:line" of a level of the stack, or "" if Go code runs there.
+func position(thread *lua.LState, level int) string {
+	frame, ok := thread.GetStack(level)
+	if !ok {
+		return ""
+	}
+	if _, err := thread.GetInfo("Sl", frame, nil); err != nil || frame.CurrentLine < 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s:%d", frame.Source, frame.CurrentLine)
+}
+
+// abort ends the run. No pcall catches it.
+func (s *state) abort(err error) {
+	s.aborted = err
+	unwind(lua.LNil)
+}
+
+// poll aborts a run that is out of time or killed. Every loop in Go whose length
+// the script chooses calls it, directly or through charge or grow.
+func (s *state) poll() {
+	if s.ctx.Err() != nil {
+		s.abort(context.Cause(s.ctx))
+	}
+}
+
+// try pops n values, a function and its arguments, and calls it. It pushes true
+// and the results, or returns the value thrown.
+func (c call) try(n int) lua.LValue {
+	if c.pcalls == maxPcallDepth {
+		c.fail("stack overflow")
+	}
+	scratch := c.scratch
+	if c.pcalls+1 == len(c.threads) {
+		c.charge(threadBytes)
+		c.addThread()
+	}
+	c.charge(stackBytes(c.LState)) // the virtual machine grows it unseen
+	c.scratch = scratch
+	thread := c.threads[c.pcalls+1]
+	thread.SetTop(0)
+	thread.Push(c.enter)
+	c.XMoveTo(thread, n)
+	c.pcalls++
+	thrown := c.protect(thread)
+	c.pcalls--
+	c.scratch = scratch
+	if c.aborted != nil {
+		c.abort(c.aborted)
+	}
+	if thrown == nil {
+		c.Push(lua.LTrue)
+		thread.XMoveTo(c.LState, thread.GetTop())
+	} else if text, ok := thrown.(lua.LString); ok {
+		c.charge(len(text))
+	}
+	return thrown
+}

@@ -1,0 +1,149 @@
+package script
+
+import (
+	"iter"
+	"math"
+
+	lua "github.com/yuin/gopher-lua"
+)
+
+// readOnly stands in the place of a metatable in tables that all runs share.
+var readOnly lua.LValue = lua.LFalse
+
+// sparseKey is a positive integer key beyond the end of a table's array.
+// gopher-lua would fill the gap, so that t[50000000] = 1 took 800 MB.
+type sparseKey int
+
+func (k sparseKey) String() string     { return lua.LNumber(k).String() }
+func (sparseKey) Type() lua.LValueType { return lua.LTNumber }
+
+func arrayIndex(key lua.LValue) (int, bool) {
+	n, ok := key.(lua.LNumber)
+	return int(n), ok && n >= 1 && n < lua.LNumber(lua.MaxArrayIndex) && n == lua.LNumber(int(n))
+}
+
+func (c call) newTable(length int) *lua.LTable {
+	c.charge(tableBytes + length*(slotBytes+boxBytes))
+	return c.CreateTable(max(length, 1), 1) // 0 would mean 32 at the first write
+}
+
+// tableOf returns {[field] = v}.
+func (c call) tableOf(field string, v lua.LValue) *lua.LTable {
+	t := c.newTable(0)
+	c.rawSet(t, lua.LString(field), v)
+	return t
+}
+
+func rawGet(t *lua.LTable, key lua.LValue) lua.LValue {
+	if i, ok := arrayIndex(key); ok && i > len(arrayOf(t)) {
+		return t.RawGetH(sparseKey(i))
+	}
+	return t.RawGet(key)
+}
+
+func element(t *lua.LTable, i int) lua.LValue {
+	if v := t.RawGetInt(i); v != lua.LNil {
+		return v
+	}
+	return rawGet(t, lua.LNumber(i))
+}
+
+func (c call) writable(t *lua.LTable) bool { return t.Metatable != readOnly && t != c.globals }
+
+const readOnlyMessage = "Attempt to modify a readonly table"
+
+func (c call) requireWritable(t *lua.LTable) {
+	if !c.writable(t) {
+		c.throw(lua.LString(readOnlyMessage))
+	}
+}
+
+func (c call) rawSet(t *lua.LTable, key, v lua.LValue) {
+	c.requireWritable(t)
+	v = detach(v)
+	if i, ok := arrayIndex(key); ok {
+		if i <= len(arrayOf(t))+1 {
+			c.setInArray(t, i, v)
+			return
+		}
+		key = sparseKey(i)
+	} else if n, ok := key.(lua.LNumber); ok && math.IsNaN(float64(n)) {
+		c.fail("table index is NaN")
+	} else if key == lua.LNil {
+		c.fail("table index is nil")
+	}
+	if t.RawGetH(key) == lua.LNil {
+		if v == lua.LNil {
+			return
+		}
+		if len(keysOf(t)) == 0 {
+			c.charge(hashBytes)
+		}
+		c.charge(hashKeyBytes + 2*boxBytes)
+	}
+	t.RawSetH(detach(key), v)
+}
+
+// setInArray sets an element of the array or the one after its end.
+func (c call) setInArray(t *lua.LTable, i int, v lua.LValue) {
+	if i > len(arrayOf(t)) {
+		for ; v != lua.LNil; i++ {
+			c.charge(slotBytes + boxBytes)
+			t.RawSetInt(i, v)
+			if v = t.RawGetH(sparseKey(i + 1)); v != lua.LNil {
+				t.RawSetH(sparseKey(i+1), lua.LNil)
+			}
+		}
+		return
+	}
+	t.RawSetInt(i, v)
+	// The length operator searches from the end, so trailing nils make it slow. A table
+	// with other keys keeps them, or nextEntry would take a cleared index for a sparse one.
+	for n := len(arrayOf(t)); v == lua.LNil && len(keysOf(t)) == 0 && n > 0 && t.RawGetInt(n) == lua.LNil; n-- {
+		t.Remove(n)
+	}
+}
+
+// detach copies a number out of the block of 32 in which the virtual machine
+// allocated it, and which it would keep alive.
+func detach(v lua.LValue) lua.LValue {
+	if n, ok := v.(lua.LNumber); ok {
+		return n
+	}
+	return v
+}
+
+// nextEntry is Lua's next: the array, then the other keys in order of insertion.
+func nextEntry(t *lua.LTable, key lua.LValue) (k, v lua.LValue) {
+	if i, ok := arrayIndex(key); ok && i > len(arrayOf(t)) {
+		key = sparseKey(i)
+	}
+	k, v = t.Next(key)
+	if i, ok := k.(sparseKey); ok {
+		k = lua.LNumber(i)
+	}
+	return k, v
+}
+
+func entries(t *lua.LTable) iter.Seq2[lua.LValue, lua.LValue] {
+	return func(yield func(k, v lua.LValue) bool) {
+		k, v := nextEntry(t, lua.LNil)
+		for k != lua.LNil && yield(k, v) {
+			k, v = nextEntry(t, k)
+		}
+	}
+}
+
+// shape counts the entries of a table. If all keys are positive integers, highest
+// is the largest of them, otherwise -1.
+func shape(t *lua.LTable) (count, highest int) {
+	for k := range entries(t) {
+		count++
+		if n, ok := k.(lua.LNumber); ok && highest >= 0 && n >= 1 && n <= math.MaxInt32 && n == lua.LNumber(int(n)) {
+			highest = max(highest, int(n))
+		} else {
+			highest = -1
+		}
+	}
+	return count, highest
+}
