@@ -27,7 +27,9 @@ func (h *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
 		return &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: h.busy()}}
 	}
 	omit(r)
-	h.omitFromTxn(r.GetTxn())
+	if txn := r.GetTxn(); txn != nil {
+		write.OmitValues(txn, h.busy())
+	}
 	return r
 }
 

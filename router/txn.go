@@ -19,14 +19,3 @@ func txnValueBytes(r *kvpb.TxnResponse) (n int) {
 	}
 	return n
 }
-
-// omitFromTxn drops the values of a response. The transaction has taken effect, so only its reads
-// fail.
-func (h *responseLimiter) omitFromTxn(r *kvpb.TxnResponse) {
-	for _, a := range r.GetAnswers() {
-		omitOf(write.ResultOf(a.GetWrite()).Previous)
-		if len(a.GetGet().GetValue()) > 0 {
-			a.Is = &kvpb.TxnAnswer_Error{Error: h.busy()}
-		}
-	}
-}

@@ -8,8 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Op is one write of a batch. It has copies of its key and value.
-type Op struct{ write *kvpb.Write }
+// Op is one write of a batch, or one operation of a [Txn]. It has copies of its key and value.
+type Op struct {
+	write *kvpb.Write
+	get   *kvpb.GetRequest
+}
 
 // copies copies a key and a value with one allocation. A canceled call may still be in an
 // outgoing message while the caller reuses its buffers.
@@ -22,7 +25,7 @@ func copies(key, value []byte) (k, v []byte) {
 func PutOp(key, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{
 		Key: key, Value: value, Condition: o.condition, Expiry: o.expiry, ReturnPrevious: o.previous,
 	}}}}
 }
@@ -31,7 +34,7 @@ func PutOp(key, value []byte, options ...WriteOption) Op {
 func DeleteOp(key []byte, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_Delete{Delete: &kvpb.DeleteRequest{
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_Delete{Delete: &kvpb.DeleteRequest{
 		Key: key, Condition: o.condition, ReturnPrevious: o.previous,
 	}}}}
 }
@@ -43,7 +46,7 @@ func ExpireOp(key []byte, options ...WriteOption) Op {
 	if o.expiry == nil {
 		Never()(&o)
 	}
-	return Op{&kvpb.Write{Is: &kvpb.Write_Expire{Expire: &kvpb.ExpireRequest{
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_Expire{Expire: &kvpb.ExpireRequest{
 		Key: key, Condition: o.condition, Expiry: o.expiry, When: o.when, ReturnPrevious: o.previous,
 	}}}}
 }
@@ -52,14 +55,14 @@ func ExpireOp(key []byte, options ...WriteOption) Op {
 func AppendOp(key, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_Append{Append: &kvpb.AppendRequest{Key: key, Value: value, Condition: o.condition}}}}
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_Append{Append: &kvpb.AppendRequest{Key: key, Value: value, Condition: o.condition}}}}
 }
 
 // SetRangeOp is [Client.SetRange] for a batch.
 func SetRangeOp(key []byte, offset uint64, value []byte, options ...WriteOption) Op {
 	key, value = copies(key, value)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_SetRange{SetRange: &kvpb.SetRangeRequest{
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_SetRange{SetRange: &kvpb.SetRangeRequest{
 		Key: key, Offset: offset, Value: value, Condition: o.condition,
 	}}}}
 }
@@ -68,14 +71,14 @@ func SetRangeOp(key []byte, offset uint64, value []byte, options ...WriteOption)
 func IncrementOp(key []byte, delta int64, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_Increment{Increment: &kvpb.IncrementRequest{Key: key, Delta: delta, Condition: o.condition}}}}
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_Increment{Increment: &kvpb.IncrementRequest{Key: key, Delta: delta, Condition: o.condition}}}}
 }
 
 // IncrementFloatOp is [Client.IncrementFloat] for a batch.
 func IncrementFloatOp(key []byte, delta string, options ...WriteOption) Op {
 	key = bytes.Clone(key)
 	o := gather(options)
-	return Op{&kvpb.Write{Is: &kvpb.Write_IncrementFloat{IncrementFloat: &kvpb.IncrementFloatRequest{
+	return Op{write: &kvpb.Write{Is: &kvpb.Write_IncrementFloat{IncrementFloat: &kvpb.IncrementFloatRequest{
 		Key: key, Delta: delta, Condition: o.condition,
 	}}}}
 }
@@ -145,6 +148,9 @@ func (c *Client) refusedForNow(ops []Op, outcomes []Outcome) (left []Op, places 
 func (c *Client) sendBatch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, bool, error) {
 	r := &kvpb.BatchWriteRequest{Atomic: atomic, Writes: make([]*kvpb.Write, len(ops))}
 	for i, op := range ops {
+		if !op.isWrite() {
+			return nil, false, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "operation %d is a GetOp, and a batch only writes: use Txn", i)
+		}
 		r.Writes[i] = op.write
 	}
 	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: r}}, true)

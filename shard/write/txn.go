@@ -73,6 +73,19 @@ func Branch(r *kvpb.TxnRequest, got *kvpb.TxnResponse) []*kvpb.TxnOp {
 	return r.GetElseOps()
 }
 
+// OmitValues drops the values of a response for which a router has no memory. The transaction has
+// taken effect, so only its reads fail.
+func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
+	for _, a := range got.Answers {
+		if previous := ResultOf(a.GetWrite()).Previous; previous != nil {
+			previous.Value, previous.ValueOmitted = nil, true
+		}
+		if len(a.GetGet().GetValue()) > 0 {
+			a.Is = &kvpb.TxnAnswer_Error{Error: why}
+		}
+	}
+}
+
 // CheckTxn refuses a transaction that is incomplete, exceeds a limit (T1) or has keys of several
 // hashes (T2).
 func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {

@@ -18,7 +18,7 @@ import (
 
 func newKV(e *env) *cobra.Command {
 	return group("kv", "Read and write keys",
-		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVScan(e), newKVLoad(e), newKVVerify(e))
+		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVTxn(e), newKVScan(e), newKVLoad(e), newKVVerify(e))
 }
 
 // recordView is a record whose key and value are in the text form of kvtext:

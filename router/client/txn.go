@@ -1,0 +1,108 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Txn runs Then if all comparisons hold, and Else otherwise. Each operation sees the effects of
+// those before it. All keys must be equal or have the same {tag}.
+type Txn struct {
+	If         []Comparison
+	Then, Else []Op
+}
+
+// Comparison is one condition of a [Txn].
+type Comparison struct{ compare *kvpb.Compare }
+
+// Compare tests a key with [IfAbsent], [IfPresent], [IfVersion] or [IfValue].
+func Compare(key []byte, condition WriteOption) Comparison {
+	var o writeOptions
+	condition(&o)
+	return Comparison{&kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}}
+}
+
+// GetOp is [Client.Get] for a [Txn]. It cannot be stale.
+func GetOp(key []byte, options ...ReadOption) Op {
+	var o readOptions
+	for _, option := range options {
+		option(&o)
+	}
+	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue}}
+}
+
+// TxnResult is the result of a [Txn]. Then took effect if both Succeeded and Applied are true.
+type TxnResult struct {
+	// Succeeded says that all comparisons held.
+	Succeeded bool
+	// Applied is false if the write at index FailedOp was refused or not applied. The whole branch
+	// was then rolled back, and its reads show the unchanged records.
+	Applied  bool
+	FailedOp int
+	// Outcomes has one element for each operation of the branch.
+	Outcomes []TxnOutcome
+}
+
+// TxnOutcome is the result of one operation: Record and Found for a [GetOp], otherwise Write.
+type TxnOutcome struct {
+	Write  Write
+	Record Record
+	Found  bool
+	Err    error
+}
+
+// Txn runs a transaction in one atomic step. The cluster must be at feature level 3 or higher.
+func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
+	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else)}
+	for _, comparison := range t.If {
+		r.Compare = append(r.Compare, comparison.compare)
+	}
+	writes := slices.ContainsFunc(t.Then, Op.isWrite) || slices.ContainsFunc(t.Else, Op.isWrite)
+	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}}, writes)
+	if err != nil {
+		return TxnResult{}, err
+	}
+	got, branch := answer.GetTxn(), t.Else
+	if got.GetSucceeded() {
+		branch = t.Then
+	}
+	if got == nil || len(got.Answers) != len(branch) {
+		return TxnResult{}, failure(nil, kvpb.Reason_REASON_FAULT, "the router's response does not match the transaction")
+	}
+	result := TxnResult{Succeeded: got.Succeeded, Applied: got.Applied, FailedOp: int(got.FailedOp)}
+	for i, op := range branch {
+		result.Outcomes = append(result.Outcomes, op.txnOutcome(got.Answers[i]))
+	}
+	return result, nil
+}
+
+func (o Op) isWrite() bool { return o.get == nil }
+
+func txnOps(ops []Op) []*kvpb.TxnOp {
+	out := make([]*kvpb.TxnOp, len(ops))
+	for i, op := range ops {
+		if op.isWrite() {
+			out[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: cmp.Or(op.write, &kvpb.Write{})}}
+		} else {
+			out[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: op.get}}
+		}
+	}
+	return out
+}
+
+func (o Op) txnOutcome(a *kvpb.TxnAnswer) TxnOutcome {
+	switch is := a.Is.(type) {
+	case *kvpb.TxnAnswer_Error:
+		return TxnOutcome{Err: fromDetail(is.Error)}
+	case *kvpb.TxnAnswer_Write:
+		return TxnOutcome{Write: writeOf(is.Write)}
+	}
+	got := a.GetGet()
+	return TxnOutcome{Found: got.GetFound(), Record: Record{
+		Key: bytes.Clone(o.get.GetKey()), Value: got.GetValue(), Version: got.GetVersion(), Expiry: timeOf(got.GetExpiryMs()),
+	}}
+}

@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+func newKVTxn(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "txn [COMPARISON...] [OPERATION...] [else OPERATION...]",
+		Short: "Compare, read and write keys of one {tag} atomically",
+		Long: `Run the operations if all comparisons hold, and otherwise those after else.
+Comparisons: if-absent KEY, if-present KEY, if-value KEY VALUE, if-version KEY N.
+Operations: get KEY, put KEY VALUE, del KEY.
+Prints the key and value of each get that finds a record, with a tab between.
+Exit code 6: a comparison does not hold.`,
+		Example: "  miructl kv txn if-absent '{job}owner' put '{job}owner' ann del '{job}queued' else get '{job}owner'",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			txn, err := parseTxn(args)
+			if err != nil {
+				return misuse{err}
+			}
+			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+				result, err := kv.Txn(ctx, txn)
+				if err != nil {
+					return err
+				}
+				return e.showTxn(cmd, result)
+			})
+		},
+	}
+}
+
+// txnOperands is the number of arguments that follow each word.
+var txnOperands = map[string]int{"if-absent": 1, "if-present": 1, "if-value": 2, "if-version": 2, "get": 1, "put": 2, "del": 1}
+
+func parseTxn(args []string) (txn client.Txn, err error) {
+	branch := &txn.Then
+	for ; len(args) > 0; args = args[1+txnOperands[args[0]]:] {
+		word, n := args[0], txnOperands[args[0]]
+		switch {
+		case word == "else" && branch == &txn.Then:
+			branch = &txn.Else
+			continue
+		case n == 0:
+			return txn, fmt.Errorf("%q is neither a comparison nor an operation", word)
+		case len(args) <= n:
+			return txn, fmt.Errorf("the last %s lacks an argument", word)
+		}
+		switch key := []byte(args[1]); {
+		case word == "get":
+			*branch = append(*branch, client.GetOp(key))
+		case word == "put":
+			*branch = append(*branch, client.PutOp(key, []byte(args[2])))
+		case word == "del":
+			*branch = append(*branch, client.DeleteOp(key))
+		case len(txn.Then) > 0 || branch == &txn.Else:
+			return txn, fmt.Errorf("%s is inside a branch: give all comparisons first", word)
+		default:
+			condition, err := parseCondition(word, args[n])
+			if err != nil {
+				return txn, err
+			}
+			txn.If = append(txn.If, client.Compare(key, condition))
+		}
+	}
+	return txn, nil
+}
+
+func parseCondition(word, operand string) (client.WriteOption, error) {
+	switch word {
+	case "if-absent":
+		return client.IfAbsent(), nil
+	case "if-present":
+		return client.IfPresent(), nil
+	case "if-value":
+		return client.IfValue([]byte(operand)), nil
+	}
+	version, err := strconv.ParseUint(operand, 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("%q is not a version: kv get -o json shows one", operand)
+	}
+	return client.IfVersion(version), nil
+}
+
+type txnView struct {
+	Succeeded bool         `json:"succeeded"`
+	Records   []recordView `json:"records"`
+}
+
+// showTxn needs no case for a rollback, because puts and deletes without a condition cannot fail.
+func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
+	view := txnView{Succeeded: result.Succeeded, Records: []recordView{}}
+	for _, o := range result.Outcomes {
+		if o.Err != nil {
+			// Not wrapped: the exit code of a refusal would say that nothing was written.
+			return fmt.Errorf("the transaction ran (comparisons held: %t), but a get failed: %s", result.Succeeded, o.Err.Error())
+		}
+		if o.Found {
+			view.Records = append(view.Records, viewRecord(o.Record))
+		}
+	}
+	err := e.show(cmd, view, func(out io.Writer) {
+		for _, r := range view.Records {
+			fmt.Fprintf(out, "%s\t%s\n", r.Key, r.Value)
+		}
+	})
+	if err == nil && !result.Succeeded {
+		return negative{errors.New("a comparison does not hold")}
+	}
+	return err
+}
