@@ -71,10 +71,7 @@ func (h *harness) endEntry() {
 		return
 	}
 	h.index++
-	data := command.AppendHeader(nil, command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry)})
-	for _, p := range h.entry {
-		data = p.Command.AppendTo(data)
-	}
+	data := encodeEntry(command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry)}, h.entry, 0)
 	h.run.Entries = append(h.run.Entries, raftpb.Entry{Index: h.index, Term: 1, Data: data})
 	h.run.Bound = append(h.run.Bound, Bound{Index: h.index, Proposals: h.entry})
 	h.entry = nil

@@ -26,6 +26,8 @@ type Checker struct {
 	operations []*operation                 // number n at n-1
 	// versionBases are those that any replica of a shard has had.
 	versionBases map[ident.ShardID]map[uint64]bool
+	// transfers: clients also send transactions.
+	transfers bool
 }
 
 // history is a shard's history in one generation, including what it inherited.
@@ -185,6 +187,9 @@ func (x *Checker) committed(n *node, t *touched) {
 		p.sequence++
 		x.checkEffect(n, p, &t.effects[i], state)
 	}
+	if x.transfers {
+		x.checkTransferBatch(n, t)
+	}
 	p.index, p.generation = state.Applied.Index, state.Generation
 	x.world.mark('A', uint64(n.id), uint64(p.shard), p.index, p.sequence)
 	x.world.tracef("store %v applies shard %v up to %d of term %d, sequence %d", n.id, p.shard, p.index, state.Applied.Term, p.sequence)
@@ -246,6 +251,9 @@ func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 		if e.reaped = h.mayReap(k, time); !e.reaped {
 			k.removes++
 		}
+		return
+	}
+	if x.attributeInTag(h, e) {
 		return
 	}
 	number := putNumber(e.value)

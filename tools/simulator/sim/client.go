@@ -68,6 +68,10 @@ func (c *client) draw() *operation {
 		}
 		return o
 	}
+	if w.checker.transfers && w.odds(0.5) {
+		c.useAccounts(o)
+		return o
+	}
 	if w.odds(0.05) {
 		o.kind = scan
 		return o
@@ -166,6 +170,9 @@ func (a *attempt) arrive(try int, n *node) {
 
 // checkResponse checks a response at the moment the store sends it.
 func (a *attempt) checkResponse(n *node, r *kvpb.Response) {
+	if txn := r.GetTxn(); txn != nil {
+		a.client.world.checker.checkTransfer(a.operation, txn)
+	}
 	if r.GetError() == nil {
 		told := *a.operation
 		told.answer = r

@@ -21,6 +21,8 @@ type operation struct {
 	padding int    // bytes of padding in a put's value
 	ttl     uint64 // of a put, in ms; 0: none
 
+	transfer *transfer // if the operation is sent as a transaction
+
 	session *kvpb.Session // nil: it is sent once
 
 	began, ended Time
@@ -65,6 +67,9 @@ func (o *operation) String() string {
 
 // value is what a put writes.
 func (o *operation) value() string {
+	if o.transfer != nil {
+		return accountValue(o.number, o.transfer.balance)
+	}
 	v := "v" + strconv.Itoa(o.number)
 	if o.padding > 0 {
 		v = fmt.Sprintf("%s %0*d", v, o.padding, 0)
@@ -92,6 +97,10 @@ func (o *operation) request(generation uint32) *kvpb.Request {
 	}
 	if o.number%4 == 0 { // short timeouts, so that some expire in a queue
 		r.TimeoutMs = uint32(1 + o.number/4%8)
+	}
+	if o.transfer != nil {
+		r.Call = &kvpb.Request_Txn{Txn: o.txn()}
+		return r
 	}
 	key := []byte(o.key)
 	switch o.kind {
@@ -138,6 +147,8 @@ func (o *operation) observed() observation {
 		s := found(a.Delete.Previous)
 		s.effect = a.Delete.Applied && a.Delete.Existed
 		return s
+	case *kvpb.Response_Txn:
+		return observedTransfer(a.Txn)
 	case *kvpb.Response_Increment:
 		return observation{version: a.Increment.Version, value: strconv.FormatInt(a.Increment.Value, 10), effect: true}
 	}

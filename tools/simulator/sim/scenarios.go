@@ -61,8 +61,10 @@ func (w *World) scenario() scenario {
 	if p.act == nil && !w.quorumLoss() && w.releases.level < level.Newest {
 		p = scenario{name: "two releases", act: twoReleases}
 	}
-	switch {
-	case p.act == nil, w.shape.early, w.shape.replicas != 3:
+	if p.act == nil || w.shape.early || w.shape.replicas != 3 {
+		if w.seed%3 == 0 {
+			return scenario{name: "guarded transfers", begin: startTransfers, chaos: true}
+		}
 		return scenario{name: "chaos", chaos: true}
 	}
 	p.chaos = w.odds(0.3)
