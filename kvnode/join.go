@@ -28,7 +28,7 @@ func (n *Node) openPD() error {
 	if _, err := n.config.TLS.Server(); err != nil {
 		return err
 	}
-	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Log: n.config.Log, Member: "store at " + n.Addr()})
+	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Log: n.config.Log, Member: "store at " + n.Addr(), TLS: n.config.TLS})
 	return err
 }
 

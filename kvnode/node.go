@@ -80,7 +80,7 @@ func New(c Config) (*Node, error) {
 	if n.listener, err = listen.TCP(c.Addr, "addr"); err != nil {
 		return nil, err
 	}
-	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach})
+	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach, TLS: c.TLS})
 	if err != nil {
 		return nil, errors.Join(err, n.listener.Close())
 	}

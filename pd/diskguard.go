@@ -20,7 +20,7 @@ const (
 
 // watchDisk returns an error when the disk of the embedded etcd is about to be full.
 func (s *Server) watchDisk(ctx context.Context) error {
-	if s.member == nil {
+	if s.member.Load() == nil {
 		return nil
 	}
 	tick := time.NewTicker(time.Second)
@@ -42,7 +42,7 @@ func (s *Server) watchDisk(ctx context.Context) error {
 
 // findLowDisk reports a data directory of this placement driver that is almost full or gone.
 func (s *Server) findLowDisk() []cluster.Finding {
-	if s.member == nil {
+	if s.member.Load() == nil {
 		return nil
 	}
 	switch space, err := diskspace.Of(s.config.DataDir); {

@@ -67,7 +67,7 @@ func startEmbedded(t *testing.T, c Config) *process {
 	p.kill = func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		s.member.Close(ctx)
+		s.member.Load().Close(ctx)
 		p.stop(t)
 	}
 	return p

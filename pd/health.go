@@ -29,6 +29,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 		cluster.Tell(status, *found)
 	}
 	cluster.Tell(status, append(s.findDrivers(), s.findLowDisk()...))
+	cluster.Tell(status, s.findCertificates())
 	status.PdLeader = s.Addr()
 	return status
 }

@@ -89,11 +89,11 @@ func (s *Server) publish(e meta.Electorate) {
 // waitForMember returns whether the embedded etcd, if any, came to serve before
 // ctx ended.
 func (s *Server) waitForMember(ctx context.Context) bool {
-	if s.member == nil {
+	if s.member.Load() == nil {
 		return true
 	}
 	select {
-	case <-s.member.Ready():
+	case <-s.member.Load().Ready():
 		return true
 	case <-ctx.Done():
 		return false

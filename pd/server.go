@@ -32,8 +32,8 @@ type Server struct {
 	telemetry *telemetry.Server
 
 	// Set by Run before anything uses them; a test may give a client of its own.
-	member *etcd.Server // nil if etcd runs elsewhere
-	etcd   *clientv3.Client
+	member atomic.Pointer[etcd.Server] // nil if etcd runs elsewhere
+	etcd   *clientv3.Client            // replaced with member, so only for what useEtcd runs
 
 	// term is the leadership of this server, nil while it does not lead.
 	term atomic.Pointer[term]
@@ -44,6 +44,8 @@ type Server struct {
 	electorate atomic.Pointer[meta.Electorate]
 	// forward passes calls on to the server that leads.
 	forward *forwarder
+
+	certificates certificateReports
 }
 
 // New opens the ports of a placement driver. Nothing runs before Run.
@@ -73,7 +75,7 @@ func New(c Config) (*Server, error) {
 	if s.listener, err = listen.TCP(c.Addr, "addr"); err != nil {
 		return nil, err
 	}
-	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach})
+	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS})
 	if err != nil {
 		_ = s.listener.Close()
 		return nil, err
@@ -102,18 +104,14 @@ func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("placement driver serves", "addr", s.Addr(), "metrics", s.MetricsAddr())
 	group, ctx := errgroup.WithContext(ctx)
 	var atEtcd sync.WaitGroup // goroutines that use etcd
-	atEtcd.Add(2)
+	atEtcd.Add(1)
 	group.Go(func() error { return s.grpc.Serve(s.listener) })
 	group.Go(s.telemetry.Serve)
 	group.Go(func() error {
 		defer atEtcd.Done()
-		return s.follow(ctx)
+		return s.useEtcd(ctx)
 	})
-	group.Go(func() error {
-		defer atEtcd.Done()
-		return s.lead(ctx)
-	})
-	group.Go(func() error { return s.watchMember(ctx) })
+	group.Go(func() error { return s.reportCertificates(ctx) })
 	group.Go(func() error { return s.watchDisk(ctx) })
 	group.Go(func() error {
 		<-ctx.Done()
@@ -121,34 +119,6 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	return group.Wait()
-}
-
-func (s *Server) openEtcd(ctx context.Context) (err error) {
-	if s.etcd != nil {
-		return nil
-	}
-	if len(s.config.EtcdEndpoints) > 0 {
-		s.etcd, err = etcd.Dial(s.config.EtcdEndpoints, s.config.TLS, s.log)
-		return err
-	}
-	if s.member, err = etcd.Start(ctx, s.config.embedded()); err != nil {
-		return err
-	}
-	s.etcd = s.member.Client()
-	return nil
-}
-
-func (s *Server) watchMember(ctx context.Context) error {
-	if s.member == nil {
-		if len(s.config.EtcdEndpoints) > 0 {
-			etcd.Monitor(ctx, s.etcd, s.log)
-		}
-		return nil
-	}
-	if err := s.member.Failure(ctx); err != nil {
-		return fmt.Errorf("the embedded etcd stopped: %w", err)
-	}
-	return nil
 }
 
 // stop takes at most 4.5 s: leadership first, so that another driver takes over
@@ -166,15 +136,6 @@ func (s *Server) stop(atEtcd *sync.WaitGroup) {
 		s.log.Warn("stopping", "cause", err)
 	}
 	s.log.Info("placement driver stopped")
-}
-
-func (s *Server) closeEtcd() error {
-	if s.member == nil {
-		return s.etcd.Close()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	return s.member.Close(ctx)
 }
 
 // within reports whether do returned in time. If not, do keeps running.
@@ -196,7 +157,7 @@ func within(d time.Duration, do func()) bool {
 func (s *Server) ready() error {
 	e := s.electorate.Load()
 	switch campaignErr := s.campaignErr.Load(); {
-	case e == nil && s.member != nil:
+	case e == nil && s.member.Load() != nil:
 		return errors.New("the embedded etcd does not serve yet: it may be starting, or lack a quorum of placement drivers")
 	case s.withoutQuorum():
 		return errNoQuorum
@@ -216,4 +177,7 @@ func (s *Server) ready() error {
 var errNoQuorum = errors.New("the placement drivers have no quorum: most of them do not run, or cannot reach each other")
 
 // withoutQuorum reports whether the etcd inside is cut off from a majority.
-func (s *Server) withoutQuorum() bool { return s.member != nil && !s.member.HasLeader() }
+func (s *Server) withoutQuorum() bool {
+	member := s.member.Load()
+	return member != nil && !member.HasLeader()
+}

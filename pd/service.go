@@ -134,6 +134,7 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 // answers; one that does not lead asks the leader which routers there are.
 func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	if t, err := s.leading(); err == nil {
+		s.server.noteCertificates(ctx, req.GetCertificateIssues())
 		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID)}
 		t.withView(func(v *cluster.View) {
 			v.NoteForeignDrivers(client.CallerOf(ctx).Member, req.GetForeignDrivers(), time.Now())
@@ -220,10 +221,10 @@ func (s *service) answer(t *term, err error) error {
 // may leave the rest without a quorum.
 func (s *Server) findDrivers() (found []cluster.Finding) {
 	e := s.electorate.Load()
-	if s.member == nil || e == nil {
+	if s.member.Load() == nil || e == nil {
 		return nil
 	}
-	all := s.member.Members()
+	all := s.member.Load().Members()
 	for _, name := range all {
 		if !slices.ContainsFunc(e.All, func(c meta.Candidate) bool { return c.Name == name }) {
 			found = append(found, cluster.Finding{

@@ -116,7 +116,7 @@ func (r *Router) connectPD(*prometheus.Registry) error {
 		return err
 	}
 	member := "router at " + cmp.Or(r.config.Advertise, r.config.Addr)
-	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Log: r.config.Log, Member: member})
+	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Log: r.config.Log, Member: member, TLS: r.config.TLS})
 	return err
 }
 
@@ -158,7 +158,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 		}
 	}
 	var err error
-	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr, telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach})
+	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr, telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS})
 	return err
 }
 

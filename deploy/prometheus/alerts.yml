@@ -40,6 +40,17 @@ groups:
         for: 30s
         annotations:
           summary: "the database of {{ $labels.instance }} has stopped writes, or its disk fails"
+      - alert: MiruvorCertificateExpiring
+        # The second condition spares short-lived certificates that are renewed in time.
+        expr: (miruvor_tls_expiry_timestamp_seconds > 0) - time() < 30 * 86400 and ignoring (of) miruvor_tls_issues > 0
+        for: 1m
+        annotations:
+          summary: "the {{ $labels.of }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+      - alert: MiruvorCertificateIssue
+        expr: miruvor_tls_issues > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} has an issue with its certificate files: its log names cause and remedy"
       - alert: MiruvorClockWrong
         expr: abs(miruvor_store_clock_ahead_seconds) > 0.25
         for: 1m

@@ -37,6 +37,8 @@ func Explain(message string) string {
 		return message + " (does the server run without TLS? then leave out the --tls-* flags)"
 	case has("tls: certificate required"):
 		return message + " (the server requires a client certificate: see --tls-cert and --tls-key)"
+	case has("tls: bad certificate"), has("tls: expired certificate"), has("tls: unknown certificate authority"):
+		return message + " (the server refuses --tls-cert: see its authority, dates and role with miructl certs check)"
 	case has("x509: certificate signed by unknown authority"):
 		return message + " (name the server's certificate authority with --tls-ca)"
 	case has("server preface") && (has("EOF") || has("connection reset")), has("write: broken pipe"):

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/version"
 )
 
@@ -31,6 +32,8 @@ type Options struct {
 	// Log receives connection errors. Nil discards them.
 	Log   *slog.Logger
 	Reach Reach
+	// TLS are the files whose expiry is reported. This port does not use them.
+	TLS tlsconfig.Files
 }
 
 func (o Options) withDefaults() Options {
@@ -55,7 +58,7 @@ type Server struct {
 // Listen opens the port. Nothing is answered before Serve.
 func Listen(addr string, o Options) (*Server, error) {
 	o = o.withDefaults()
-	if err := registerRuntime(o.Registry); err != nil {
+	if err := registerRuntime(o.Registry, o.TLS); err != nil {
 		return nil, err
 	}
 	listeners, err := openListeners(addr, o)
@@ -128,7 +131,7 @@ func newMux(o Options) *http.ServeMux {
 
 // registerRuntime adds the metrics that every process has. A registry that
 // holds them already is left as it is.
-func registerRuntime(r *prometheus.Registry) error {
+func registerRuntime(r *prometheus.Registry, files tlsconfig.Files) error {
 	build := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name:        "miruvor_build_info",
 		Help:        "Always 1; the labels say what was built.",
@@ -136,6 +139,7 @@ func registerRuntime(r *prometheus.Registry) error {
 	}, func() float64 { return 1 })
 	for _, c := range []prometheus.Collector{
 		build,
+		certificates{files},
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	} {

@@ -2,13 +2,7 @@ package tlsconfig_test
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
+	"crypto/tls"
 	"net"
 	"os"
 	"path/filepath"
@@ -19,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/tlstest"
 )
 
 func TestEmptyFilesMeanNoEncryption(t *testing.T) {
@@ -37,19 +32,19 @@ func TestEmptyFilesMeanNoEncryption(t *testing.T) {
 }
 
 func TestHandshakeSucceedsWithASharedCA(t *testing.T) {
-	ours := newAuthority(t)
-	if err := shake(t, ours.files, ours.files); err != nil {
+	ours := tlstest.NewAuthority(t).Node(t)
+	if err := shake(t, ours, ours); err != nil {
 		t.Errorf("one authority: %v", err)
 	}
 }
 
 func TestServerWithACARequiresAClientCertificate(t *testing.T) {
-	ours := newAuthority(t)
-	nameless := tlsconfig.Files{CA: ours.files.CA}
-	if err := shake(t, ours.files, nameless); err == nil {
+	ours := tlstest.NewAuthority(t).Node(t)
+	nameless := tlsconfig.Files{CA: ours.CA}
+	if err := shake(t, ours, nameless); err == nil {
 		t.Error("a client without a certificate was let in")
 	}
-	open := ours.files
+	open := ours
 	open.CA = ""
 	if err := shake(t, open, nameless); err != nil {
 		t.Errorf("a server without an authority refused a client without a certificate: %v", err)
@@ -57,14 +52,14 @@ func TestServerWithACARequiresAClientCertificate(t *testing.T) {
 }
 
 func TestUntrustedCAIsRefused(t *testing.T) {
-	ours, foreign := newAuthority(t), newAuthority(t)
-	if err := shake(t, ours.files, foreign.files); err == nil {
+	ours, foreign := tlstest.NewAuthority(t).Node(t), tlstest.NewAuthority(t).Node(t)
+	if err := shake(t, ours, foreign); err == nil {
 		t.Error("hands were shaken across authorities")
 	}
 }
 
 func TestErrorsNameTheFlagOrTheFile(t *testing.T) {
-	ours := newAuthority(t)
+	ours := tlstest.NewAuthority(t).Node(t)
 	text := filepath.Join(t.TempDir(), "text")
 	if err := os.WriteFile(text, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
@@ -73,10 +68,10 @@ func TestErrorsNameTheFlagOrTheFile(t *testing.T) {
 		files tlsconfig.Files
 		want  string
 	}{
-		{tlsconfig.Files{CA: ours.files.CA}, "--tls-cert"},
-		{tlsconfig.Files{Cert: ours.files.Cert}, "go together"},
-		{tlsconfig.Files{Cert: "/nowhere/cert", Key: ours.files.Key}, "/nowhere/cert"},
-		{tlsconfig.Files{Cert: ours.files.Cert, Key: ours.files.Key, CA: text}, text},
+		{tlsconfig.Files{CA: ours.CA}, "--tls-cert"},
+		{tlsconfig.Files{Cert: ours.Cert}, "go together"},
+		{tlsconfig.Files{Cert: "/nowhere/cert", Key: ours.Key}, "/nowhere/cert"},
+		{tlsconfig.Files{Cert: ours.Cert, Key: ours.Key, CA: text}, text},
 	} {
 		_, err := c.files.Server()
 		if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -86,7 +81,7 @@ func TestErrorsNameTheFlagOrTheFile(t *testing.T) {
 }
 
 func TestFilesSavedOnWindowsLoadOrNameTheCause(t *testing.T) {
-	files := newAuthority(t).files
+	files := tlstest.NewAuthority(t).Node(t)
 	for _, path := range []*string{&files.CA, &files.Cert, &files.Key} {
 		original, err := os.ReadFile(*path)
 		if err != nil {
@@ -107,24 +102,23 @@ func TestFilesSavedOnWindowsLoadOrNameTheCause(t *testing.T) {
 	}
 }
 
-// shake runs one handshake and lets the client read a byte, for in TLS 1.3 a
-// client learns only then that the server refused its certificate.
 func shake(t *testing.T, server, client tlsconfig.Files) error {
 	t.Helper()
-	sc, err := server.Server()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cc, err := client.Client()
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, err := handshake(t, must(server.Server()), must(client.Client()))
+	return err
+}
+
+// handshake returns the server's state. It lets the client read a byte, for in TLS 1.3 a
+// client learns only then that the server refused its certificate.
+func handshake(t *testing.T, sc, cc credentials.TransportCredentials) (state tls.ConnectionState, err error) {
+	t.Helper()
 	near, far := connect(t)
 	served := make(chan error, 1)
 	go func() {
 		defer far.Close()
-		conn, _, err := sc.ServerHandshake(far)
+		conn, info, err := sc.ServerHandshake(far)
 		if err == nil {
+			state = info.(credentials.TLSInfo).State
 			_, err = conn.Write([]byte{1})
 		}
 		served <- err
@@ -137,7 +131,7 @@ func shake(t *testing.T, server, client tlsconfig.Files) error {
 	if serr := <-served; err == nil {
 		err = serr
 	}
-	return err
+	return state, err
 }
 
 // connect returns the two ends of a connection that fails rather than hangs.
@@ -160,59 +154,4 @@ func connect(t *testing.T) (near, far net.Conn) {
 		}
 	}
 	return near, far
-}
-
-type authority struct{ files tlsconfig.Files }
-
-// newAuthority makes an authority and one certificate of it for localhost.
-func newAuthority(t *testing.T) authority {
-	t.Helper()
-	caKey, key := newKey(t), newKey(t)
-	ca := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"},
-		NotBefore: ca.NotBefore, NotAfter: ca.NotAfter,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	dir := t.TempDir()
-	files := tlsconfig.Files{
-		Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"), CA: filepath.Join(dir, "ca.pem"),
-	}
-	keyDER, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	writePEM(t, files.CA, "CERTIFICATE", sign(t, ca, ca, caKey, caKey))
-	writePEM(t, files.Cert, "CERTIFICATE", sign(t, leaf, ca, key, caKey))
-	writePEM(t, files.Key, "EC PRIVATE KEY", keyDER)
-	return authority{files}
-}
-
-func newKey(t *testing.T) *ecdsa.PrivateKey {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key
-}
-
-func sign(t *testing.T, cert, parent *x509.Certificate, key, signer *ecdsa.PrivateKey) []byte {
-	t.Helper()
-	der, err := x509.CreateCertificate(rand.Reader, cert, parent, &key.PublicKey, signer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return der
-}
-
-func writePEM(t *testing.T, path, kind string, der []byte) {
-	t.Helper()
-	if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }

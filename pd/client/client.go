@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
 )
 
 // Options tune a Client. The zero value is fit for use.
@@ -29,6 +30,8 @@ type Options struct {
 	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
 	// trying while it finds only drivers of another cluster; a tool gets an error.
 	Member string
+	// TLS are the files of a member, whose issues the client reports for cluster health.
+	TLS tlsconfig.Files
 	// Log receives the cause of each outage once. Nil means silence.
 	Log *slog.Logger
 	// CallTimeout bounds one attempt at one endpoint; a call may make several.

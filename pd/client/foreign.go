@@ -127,6 +127,7 @@ func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse,
 func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
 	defer cancel()
+	req.CertificateIssues = CertificateIssues(c.options.TLS)
 	// The context of a stream may date from before Bind.
 	caller := c.caller()
 	found, err := pdpb.NewPDClient(at.conn).Discover(caller.Outgoing(metadata.NewOutgoingContext(ctx, nil)), req)

@@ -15,7 +15,7 @@ type verifiedLoad struct {
 	resultFile string
 }
 
-func (c *cluster) beginVerifiedLoad() *verifiedLoad {
+func (c *cluster) beginVerifiedLoad(flags ...string) *verifiedLoad {
 	c.t.Helper()
 	dir := c.t.TempDir()
 	l := &verifiedLoad{resultFile: filepath.Join(dir, "result.json")}
@@ -27,6 +27,7 @@ func (c *cluster) beginVerifiedLoad() *verifiedLoad {
 			"--warmup=0", "--duration=1h", "--timeout=1m",
 		},
 	}}
+	l.spec.Args = append(l.spec.Args, flags...)
 	l.start()
 	eventually(c.t, time.Minute, "the load to begin", func() error {
 		if said := proc.Tail(l.spec.Log, 5); !strings.Contains(said, "filled with") {

@@ -80,6 +80,9 @@ type Server struct {
 	log    logCore
 	place  *os.File // locked
 	close  sync.Once
+
+	files       tlsconfig.Files
+	authorities string // as they were before etcd read them
 }
 
 // Start starts the member; ctx bounds only the join. It returns before the member has a
@@ -100,12 +103,13 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	authorities, _ := c.TLS.Authorities() // etcd reports unreadable files
 	e, err := c.start(ctx, log)
 	if err != nil {
 		place.Close()
 		return nil, err
 	}
-	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place}
+	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place, files: c.TLS, authorities: authorities}
 	if err := syncFileNames(c.Dir); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
@@ -190,6 +194,8 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 
 	if c.TLS.Enabled() {
 		conf.ClientTLSInfo, conf.PeerTLSInfo = c.tls(), c.tls()
+		// etcd's JSON gateway connects to its own port in a way that fails the role check.
+		conf.EnableGRPCGateway = !c.TLS.RequireRole
 	}
 	return conf, nil
 }

@@ -24,7 +24,7 @@ func (c *certs) newCheck() *cobra.Command {
 		Use: "check [FILE...]", Short: "Check that peers will accept certificates",
 		Long: `Checks the given certificates, else the one of --tls-cert, else all in --dir. The authority is
 --tls-ca, else ca.pem or ca.crt in --dir or beside the certificate. NAME.key is checked if it exists.
-Exits with 1 if a certificate is unusable or expires soon.`,
+Exits with 6 if a certificate is unusable or expires soon.`,
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			all, err := c.filesToCheck(cmd, paths)
 			if err != nil {

@@ -1,0 +1,112 @@
+package pd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// certificateReportShown covers three reports of a store or router.
+	certificateReportShown    = 30 * time.Second
+	certificateReportInterval = 5 * time.Second // of a follower
+	maxCertificateReports     = 50
+	maxIssuesPerReport        = 4
+)
+
+// certificateReports holds the issues that other processes have sent with Discover.
+type certificateReports struct {
+	mu sync.Mutex
+	// bySender is keyed by host too, because routers may advertise the same address.
+	bySender map[string]certificateReport
+}
+
+type certificateReport struct {
+	at    time.Time
+	found []cluster.Finding
+}
+
+func (r certificateReport) expired() bool { return time.Since(r.at) > certificateReportShown }
+
+// noteCertificates replaces the issues of the calling process.
+func (s *Server) noteCertificates(ctx context.Context, issues []*pdpb.Finding) {
+	member := client.CallerOf(ctx).Member
+	from, ok := peer.FromContext(ctx)
+	if !ok || member == "" || !s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
+		return
+	}
+	host, _, _ := net.SplitHostPort(from.Addr.String())
+	sender := fmt.Sprintf("%s %.300s", host, member)
+	c := &s.certificates
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.bySender, func(key string, r certificateReport) bool { return key == sender || r.expired() })
+	if len(issues) == 0 || len(c.bySender) >= maxCertificateReports {
+		return
+	}
+	if c.bySender == nil {
+		c.bySender = map[string]certificateReport{}
+	}
+	c.bySender[sender] = certificateReport{time.Now(), certificateFindings(member, issues)}
+}
+
+// findCertificates returns the issues of this driver and of the processes that report to it.
+func (s *Server) findCertificates() []cluster.Finding {
+	all := certificateFindings(s.memberName(), client.CertificateIssues(s.config.TLS))
+	s.certificates.mu.Lock()
+	defer s.certificates.mu.Unlock()
+	for _, r := range s.certificates.bySender {
+		if !r.expired() {
+			all = append(all, r.found...)
+		}
+	}
+	slices.SortFunc(all, func(a, b cluster.Finding) int { return strings.Compare(a.What, b.What) })
+	return all
+}
+
+func certificateFindings(member string, issues []*pdpb.Finding) (all []cluster.Finding) {
+	for _, i := range issues[:min(len(issues), maxIssuesPerReport)] {
+		all = append(all, cluster.Finding{What: fmt.Sprintf("%.300s: %.600s", member, i.What), Todo: fmt.Sprintf("%.300s", i.Todo)})
+	}
+	return all
+}
+
+func (s *Server) memberName() string { return "placement driver " + s.config.Name }
+
+// reportCertificates sends a follower's issues to the leader until ctx ends.
+func (s *Server) reportCertificates(ctx context.Context) error {
+	if !s.config.TLS.Enabled() {
+		return nil
+	}
+	self := client.Caller{Member: s.memberName()} // counts once an answer has named the cluster
+	for tick := time.Tick(certificateReportInterval); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return nil
+		}
+		conn, _ := s.forward.leader()
+		if conn == nil {
+			continue
+		}
+		call, cancel := context.WithTimeout(self.Outgoing(ctx), certificateReportInterval)
+		req := &pdpb.DiscoverRequest{CertificateIssues: client.CertificateIssues(s.config.TLS)}
+		if resp, err := pdpb.NewDiscoveryClient(conn).Discover(call, req); err == nil {
+			self.Cluster = ident.ClusterID(resp.Cluster)
+		}
+		cancel()
+	}
+}

@@ -1,0 +1,16 @@
+package client
+
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// CertificateIssues returns what a process with these files reports for cluster health.
+func CertificateIssues(files tlsconfig.Files) (all []*pdpb.Finding) {
+	for _, issue := range files.Report().Issues {
+		all = append(all, &pdpb.Finding{What: strings.ToValidUTF8(issue.What, "?"), Todo: issue.Todo})
+	}
+	return all
+}

@@ -1,0 +1,69 @@
+package etcd
+
+import (
+	"context"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	// restartKey names the member that is restarting, so that the others keep the quorum. It is a
+	// lock with a lease, outside the prefix of the records.
+	restartKey          = "/miruvor-restart"
+	restartLeaseSeconds = 15
+	// maxLockFailures is how often in a row etcd may fail before the member restarts without the
+	// lock: its old authorities may be the reason why it has no quorum.
+	maxLockFailures = 5
+	lockTimeout     = time.Second
+)
+
+// AwaitRestart returns true when the authorities have changed since Start and no other member is
+// restarting. It returns false if ctx ends first, or the member has no authorities.
+func (s *Server) AwaitRestart(ctx context.Context) bool {
+	if s.files.CA == "" {
+		return false
+	}
+	unlocked, failures := false, 0
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return false
+		}
+		unlocked = unlocked || s.unlockRestart(ctx) == nil
+		if now, err := s.files.Authorities(); err != nil || now == s.authorities {
+			continue
+		}
+		locked, err := s.lockRestart(ctx)
+		if failures++; err == nil {
+			failures = 0
+		}
+		if locked || failures >= maxLockFailures {
+			return ctx.Err() == nil
+		}
+	}
+}
+
+func (s *Server) lockRestart(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	lease, err := s.client.Grant(ctx, restartLeaseSeconds)
+	if err != nil {
+		return false, err
+	}
+	resp, err := s.client.Txn(ctx).
+		If(clientv3.Compare(clientv3.CreateRevision(restartKey), "=", 0)).
+		Then(clientv3.OpPut(restartKey, s.etcd.Config().Name, clientv3.WithLease(lease.ID))).Commit()
+	return err == nil && resp.Succeeded, err
+}
+
+// unlockRestart releases the lock if this member took it before its start.
+func (s *Server) unlockRestart(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	_, err := s.client.Txn(ctx).
+		If(clientv3.Compare(clientv3.Value(restartKey), "=", s.etcd.Config().Name)).
+		Then(clientv3.OpDelete(restartKey)).Commit()
+	return err
+}
