@@ -14,7 +14,7 @@ import (
 // serverCommands report on this router.
 func serverCommands() []command {
 	return []command{
-		commandCommand(), configCommand(),
+		commandCommand(), configCommand(), aclCommand(),
 		{
 			name: "info", arity: -1, flags: "loading stale", categories: "dangerous",
 			tips:  "nondeterministic_output request_policy:all_shards response_policy:special",

@@ -1,0 +1,212 @@
+package resp
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// aclCommand shows and changes the cluster's users in the terms of Redis.
+func aclCommand() command {
+	const plain, admin = "noscript loading stale", "admin noscript loading stale"
+	sub := func(name string, arity int, flags, summary string, run func(*conn, *writer, [][]byte)) command {
+		c := command{name: "acl|" + name, arity: arity, flags: flags, group: "server", since: "6.0.0", complexity: "O(1)", summary: summary, alone: run}
+		if flags == admin {
+			c.categories, c.complexity = "admin dangerous", "O(N) where N is the number of users"
+		}
+		return c
+	}
+	return command{
+		name: "acl", arity: -2, group: "server", since: "6.0.0", complexity: "Depends on subcommand.", summary: "Commands about users",
+		subs: []command{
+			sub("whoami", 2, plain, "Get the user of this connection", func(c *conn, w *writer, _ [][]byte) { w.text(c.caller.Name()) }),
+			sub("genpass", -2, plain, "Generate a password", runACLGenPass),
+			sub("users", 2, admin, "List the names of all users", listUsers((*access.User).Name)),
+			sub("list", 2, admin, "List all users with their rules", listUsers(aclLine)),
+			sub("getuser", 3, admin, "Get the rules of a user", runACLGetUser),
+			sub("setuser", -3, admin, "Create or change a user", runACLSetUser),
+			sub("deluser", -3, admin, "Remove users", runACLDelUser),
+			sub("save", 2, admin, "Do nothing: changes are stored at once", func(_ *conn, w *writer, _ [][]byte) { w.ok() }),
+			sub("help", 2, "loading stale", "List the subcommands", help("ACL",
+				"DELUSER <user> [<user> ...]", "Remove users.", "GENPASS [<bits>]", "Generate a password.",
+				"GETUSER <user>", "Get the rules of a user.", "LIST", "List all users with their rules.",
+				"SAVE", "Do nothing: changes are stored at once.", "SETUSER <user> [<rule> ...]", "Create or change a user.",
+				"USERS", "List the names of all users.", "WHOAMI", "Get the user of this connection.")),
+		},
+	}
+}
+
+func runACLGenPass(_ *conn, w *writer, args [][]byte) {
+	bits := int64(256)
+	if len(args) > 2 {
+		bits, _ = parseInt(args[2])
+	}
+	if len(args) > 3 || bits < 1 || bits > 4096 {
+		w.fail("ERR ACL GENPASS takes a number of bits from 1 to 4096")
+		return
+	}
+	random := make([]byte, (bits+7)/8)
+	_, _ = rand.Read(random) // never fails
+	w.text(hex.EncodeToString(random)[:(bits+3)/4])
+}
+
+// usersInForce returns the policy. An open cluster appears as a Redis without a password.
+func (s *Server) usersInForce() *access.Policy {
+	if s.config.Guard.Enabled() {
+		return s.config.Guard.Policy()
+	}
+	return access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: access.DefaultUser, Anonymous: true, Roles: []string{access.RoleAdmin}}}})
+}
+
+func listUsers(describe func(*access.User) string) func(*conn, *writer, [][]byte) {
+	return func(c *conn, w *writer, _ [][]byte) {
+		p := c.server.usersInForce()
+		var lines []string
+		for _, u := range p.Record().Users {
+			lines = append(lines, describe(p.User(u.Name)))
+		}
+		slices.Sort(lines)
+		w.texts(lines)
+	}
+}
+
+func aclLine(u *access.User) string {
+	channels := aclPatterns(u, true)
+	if !slices.Contains(channels, "&*") {
+		channels = slices.Insert(channels, 0, "resetchannels")
+	}
+	return strings.Join(slices.Concat([]string{"user", u.Name()}, aclFlags(u), aclPatterns(u, false), channels, []string{aclCommands(u)}), " ")
+}
+
+func runACLGetUser(c *conn, w *writer, args [][]byte) {
+	u := c.server.usersInForce().User(string(args[2]))
+	if u == nil {
+		w.null()
+		return
+	}
+	w.dict(6)
+	w.text("flags")
+	w.texts(aclFlags(u))
+	w.text("passwords")
+	w.array(len(u.Record().Passwords))
+	for _, s := range u.Record().Passwords {
+		w.text(s.Id) // never the hash
+	}
+	for _, text := range []string{
+		"commands", aclCommands(u), "keys", strings.Join(aclPatterns(u, false), " "), "channels", strings.Join(aclPatterns(u, true), " "), "selectors",
+	} {
+		w.text(text)
+	}
+	w.array(0)
+}
+
+func aclFlags(u *access.User) []string {
+	flags := []string{"on"}
+	if u.Record().Disabled {
+		flags[0] = "off"
+	}
+	if u.Record().Anonymous {
+		flags = append(flags, "nopass")
+	}
+	return flags
+}
+
+func aclCommands(u *access.User) string {
+	switch {
+	case u.Administers():
+		return "+@all"
+	case len(u.Grants()) == 0:
+		return "-@all"
+	}
+	return "+@all -@admin"
+}
+
+// aclPatterns describes the grants on keys or on channels, including those of roles.
+func aclPatterns(u *access.User, channels bool) (patterns []string) {
+	escape := strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+	for _, g := range u.Grants() {
+		rights := access.RightsOf(g)
+		if g.Channel != channels || rights == 0 {
+			continue
+		}
+		pattern := map[access.Right]string{access.Read: "%R", access.Write: "%W"}[rights]
+		if channels {
+			pattern += "&"
+		} else {
+			pattern += "~"
+		}
+		if pattern += escape.Replace(string(g.Prefix)); !g.Exact {
+			pattern += "*"
+		}
+		if !slices.Contains(patterns, pattern) {
+			patterns = append(patterns, pattern)
+		}
+	}
+	return patterns
+}
+
+func runACLSetUser(c *conn, w *writer, args [][]byte) {
+	name := string(args[2])
+	secrets := map[string]*pdpb.Secret{} // by password, because a conflict repeats the edit
+	secretOf := func(password string) (_ *pdpb.Secret, err error) {
+		if secrets[password] == nil {
+			secrets[password], err = c.secretOf(name, password)
+		}
+		return secrets[password], err
+	}
+	if c.editUsers(w, func(p *pdpb.AccessPolicy) error {
+		u := access.Find(p.Users, name)
+		if u == nil {
+			u = &pdpb.User{Name: name, Disabled: true}
+			p.Users = append(p.Users, u)
+		}
+		return applyRules(u, args[3:], secretOf)
+	}) {
+		w.ok()
+	}
+}
+
+// secretOf returns the user's stored hash of a password, or a new one.
+func (c *conn) secretOf(user, password string) (*pdpb.Secret, error) {
+	g := c.server.config.Guard
+	s, err := g.Authenticator().Find(c.ctx, access.Find(g.Policy().Record().Users, user).GetPasswords(), password)
+	if s != nil || err != nil {
+		return s, err
+	}
+	return g.Authenticator().Hash(c.ctx, password)
+}
+
+func runACLDelUser(c *conn, w *writer, args [][]byte) {
+	removed := 0
+	if c.editUsers(w, func(p *pdpb.AccessPolicy) error {
+		before := len(p.Users)
+		for _, name := range args[2:] {
+			p.Users = slices.DeleteFunc(p.Users, func(u *pdpb.User) bool { return u.Name == string(name) })
+		}
+		removed = before - len(p.Users)
+		return nil
+	}) {
+		w.int(int64(removed))
+	}
+}
+
+// editUsers changes the policy at the placement driver, which checks and audits the change. If
+// that fails, it writes the reply. In an open cluster any client could make itself the future
+// administrator, and would believe in rules that are not enforced.
+func (c *conn) editUsers(w *writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
+	err := errors.New("authentication is off, so users would have no effect: turn it on with miructl auth enable")
+	if c.server.config.Guard.Enabled() {
+		err = c.server.config.EditAccess(c.ctx, c.caller.Name(), c.net.RemoteAddr().String(), edit)
+	}
+	if err != nil {
+		w.fail("ERR " + status.Convert(err).Message())
+	}
+	return err == nil
+}
