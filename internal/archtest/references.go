@@ -10,10 +10,10 @@ import (
 
 // Comments name the rules of recovery (R1, R29a, S1) and the pitfalls of etcd-raft
 // (P-4) by number. The numbers stand in docs/recovery.md, those of feature
-// levels (L1) in docs/levels.md.
+// levels (L1) in docs/levels.md, and those of transactions (T1) in docs/transactions.md.
 var (
-	reference = regexp.MustCompile(`\b([RLS][1-9]\d?a?|P-[1-9]\d?)\b`)
-	ruleRow   = regexp.MustCompile(`(?m)^\| ([RLS]\d[^|]*) \|`)
+	reference = regexp.MustCompile(`\b([RLST][1-9]\d?a?|P-[1-9]\d?)\b`)
+	ruleRow   = regexp.MustCompile(`(?m)^\| ([RLST]\d[^|]*) \|`)
 	pitfall   = regexp.MustCompile(`(?m)^- (P-\d+):`)
 	ruleRange = regexp.MustCompile(`R(\d+)-R(\d+)`)
 )
@@ -58,7 +58,7 @@ func (f *File) unexplained(group *ast.CommentGroup, known map[string]bool) []Vio
 	for _, c := range group.List {
 		for _, number := range reference.FindAllString(c.Text, -1) {
 			if !known[number] && !within(path.Dir(f.Name), "internal/archtest") {
-				found = append(found, Violation{f.at(c), "names " + number + ", which neither docs/recovery.md nor docs/levels.md explains"})
+				found = append(found, Violation{f.at(c), "names " + number + ", which no table of rules in docs/ explains"})
 			}
 		}
 	}

@@ -6,19 +6,19 @@ import (
 )
 
 func TestEveryRuleCitedInACommentIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/recovery.md")
-	if err != nil {
-		t.Fatal(err)
+	var pages []byte
+	for _, name := range []string{"recovery", "levels", "transactions"} {
+		page, err := os.ReadFile("../../docs/" + name + ".md")
+		if err != nil {
+			t.Fatal(err)
+		}
+		pages = append(pages, page...)
 	}
 	packages, err := Load("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	levels, err := os.ReadFile("../../docs/levels.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, v := range References(Numbers(string(page) + string(levels)))(packages) {
+	for _, v := range References(Numbers(string(pages)))(packages) {
 		t.Error(v)
 	}
 }

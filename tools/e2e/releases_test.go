@@ -108,8 +108,12 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 		expectText(t, againstOldStores, "-ERR this store does not know the call; upgrade it", "\r\nac\r\n")
 		expectText(t, u.setBits(), "-ERR the request needs feature level 2", "is at level 1", "\r\nac\r\n")
 	}
+	if before.Level < 3 {
+		expectText(t, u.tryTxn(), "refused UNIMPLEMENTED: the request needs feature level 3")
+	}
 	u.show("cluster", "level")
 	u.raiseFeatureLevel()
+	expectText(t, u.tryTxn(), "<nil>")
 	expectText(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
 	u.show("cluster", "level")
 	if after := u.featureLevel(); after.CanRollBack {

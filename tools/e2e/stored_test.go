@@ -35,6 +35,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.expectSamples(want)
 
 			c.raiseFeatureLevel()
+			c.writeLaterSamples("raised")
 			want = c.addSamples(want, "raised")
 			killAll(c.all()...)
 			c.startAgain()

@@ -98,6 +98,7 @@ func (c *cluster) ageData() {
 	c.t.Helper()
 	c.ctl("config", "set", "store.down-after", "47m")
 	c.writeSamples("first")
+	c.writeLaterSamples("first")
 	c.writeSamples("doomed")
 	c.terminate()
 	c.startAgain()
@@ -106,6 +107,7 @@ func (c *cluster) ageData() {
 	c.ctl("store", "undrain", "1")
 	c.drainFully(4)
 	c.writeSamples("last")
+	c.writeLaterSamples("last")
 
 	kv := c.open()
 	defer kv.Close()

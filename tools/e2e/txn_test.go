@@ -1,0 +1,132 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Each transfer moves 1 between two accounts. They must cancel out at every moment, and count every
+// acknowledged transfer once.
+func TestEndToEndTransfersSurviveTheLossOfEachStore(t *testing.T) {
+	c := startCluster(t, 3, 1, fewReplicas)
+	kv := c.open()
+	defer kv.Close()
+	var acknowledged, unknown atomic.Int64
+	var callers sync.WaitGroup
+	running, stop := context.WithCancel(t.Context())
+	defer callers.Wait()
+	defer stop()
+	for range 4 {
+		callers.Go(func() {
+			for running.Err() == nil {
+				if err := kv.Transact(t.Context(), transferOne); err == nil {
+					acknowledged.Add(1)
+				} else if !errors.Is(err, client.ErrRefused) {
+					unknown.Add(1)
+				}
+			}
+		})
+	}
+	awaitTransfers := func(n int64) (total int64) {
+		eventually(t, time.Minute, "transfers", func() (err error) {
+			if total, err = transferred(t, kv); err == nil && total < n {
+				err = fmt.Errorf("%d of %d", total, n)
+			}
+			return err
+		})
+		return total
+	}
+	for _, s := range c.stores {
+		awaitTransfers(acknowledged.Load() + 20)
+		killAll(s)
+		awaitTransfers(acknowledged.Load() + 20)
+		s.start()
+		c.awaitReplicated()
+	}
+	stop()
+	callers.Wait()
+	if total := awaitTransfers(0); total < acknowledged.Load() || total > acknowledged.Load()+unknown.Load() {
+		t.Errorf("safety violation: %d transfers, of %d acknowledged and %d unknown", total, acknowledged.Load(), unknown.Load())
+	}
+
+	claim := []string{"kv", "txn", "if-absent", "{job}owner", "put", "{job}owner", "ann", "del", "{job}queued", "else", "get", "{job}owner"}
+	c.ctl(claim...)
+	if got := miructl(t, "", c.pd.addr, claim...); got.code != 6 || got.out != "{job}owner\tann\n" {
+		t.Errorf("the second claim: %+v", got)
+	}
+}
+
+func transferOne(tx *client.Tx) error {
+	for key, delta := range map[string]int64{"{bank}from": -1, "{bank}to": 1} {
+		account, _, err := tx.Get([]byte(key))
+		if err != nil {
+			return err
+		}
+		tx.Put([]byte(key), strconv.AppendInt(nil, balanceOf(account)+delta, 10))
+	}
+	return nil
+}
+
+func balanceOf(account client.Record) int64 {
+	n, _ := strconv.ParseInt(string(account.Value), 10, 64) // a missing account has 0
+	return n
+}
+
+func transferred(t *testing.T, kv *client.Client) (int64, error) {
+	got, err := kv.Txn(t.Context(), client.Txn{Then: []client.Op{client.GetOp([]byte("{bank}from")), client.GetOp([]byte("{bank}to"))}})
+	if err != nil {
+		return 0, err
+	}
+	from, to := balanceOf(got.Outcomes[0].Record), balanceOf(got.Outcomes[1].Record)
+	if from+to != 0 {
+		t.Fatalf("safety violation: the accounts hold %d and %d", from, to)
+	}
+	return to, nil
+}
+
+// writeLaterSamples sends the kinds of write that level 1 lacks, as far as the cluster has them.
+func (c *cluster) writeLaterSamples(round string) {
+	c.t.Helper()
+	level := c.featureLevel().Level
+	kv, conn := c.open(), redistest.Dial(c.t, c.router.redis)
+	defer kv.Close()
+	defer conn.Close()
+	for tag := range 8 {
+		prefix := fmt.Sprintf("%s%s/{%d}", samplePrefix, round, tag)
+		if level >= 2 {
+			conn.Send("setbit " + prefix + "bits 77 1\r\n")
+			expectText(c.t, conn.Answer(), ":0")
+		}
+		if level < 3 {
+			continue
+		}
+		text, counter := []byte(prefix+"text"), []byte(prefix+"counter")
+		txn := client.Txn{
+			If:   []client.Comparison{client.Compare(text, client.IfAbsent())},
+			Then: []client.Op{client.PutOp(text, []byte(round), client.ExpireAt(time.Now().AddDate(90, 0, 0))), client.GetOp(text)},
+			Else: []client.Op{client.AppendOp(text, []byte("!")), client.IncrementOp(counter, 1, client.IfAbsent())},
+		}
+		for run := range 3 { // then, else, and else rolled back
+			if got, err := kv.Txn(c.t.Context(), txn); err != nil || got.Succeeded != (run == 0) || got.Applied != (run < 2) {
+				c.t.Fatalf("round %s, transaction %d: %+v, %v", round, run, got, err)
+			}
+		}
+	}
+}
+
+// tryTxn returns the error of a transaction as text.
+func (c *cluster) tryTxn() string {
+	kv := c.open()
+	defer kv.Close()
+	_, err := kv.Txn(c.t.Context(), client.Txn{Then: []client.Op{client.DeleteOp([]byte("txn"))}})
+	return fmt.Sprint(err)
+}
