@@ -30,23 +30,15 @@ type found struct {
 	Expires     timestamp `json:"expires,omitempty"`
 }
 
-// maxOperations bounds a batch.
+// maxOperations bounds a batch or transaction.
 const maxOperations = 1024
 
 func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
-	if d := noCondition(r.Header, "give each operation its own, such as if_version"); d != nil {
-		refuse(w, d)
-		return
-	}
-	body, release, ok := h.content(w, r, h.config.MaxBatchBytes, "batch")
+	body, release, ok := h.operationsBody(w, r, "batch")
 	if !ok {
 		return
 	}
 	defer release()
-	if d := checkCharset(r.Header, body); d != nil {
-		refuseAs(w, http.StatusUnsupportedMediaType, d)
-		return
-	}
 	b, d := parseBatch(body, h.config.MaxValueBytes)
 	if d != nil {
 		refuse(w, d)
@@ -82,6 +74,33 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 	reply(w, status, answer)
 }
 
+// operationsBody reads the body of a batch or transaction. Unless ok, it has refused the request.
+func (h *handler) operationsBody(w http.ResponseWriter, r *http.Request, what string) (body []byte, release func(), ok bool) {
+	if d := noCondition(r.Header, "give each operation its own, such as if_version"); d != nil {
+		refuse(w, d)
+		return nil, nil, false
+	}
+	if body, release, ok = h.content(w, r, h.config.MaxBatchBytes, what); !ok {
+		return nil, nil, false
+	}
+	if d := checkCharset(r.Header, body); d != nil {
+		release()
+		refuseAs(w, http.StatusUnsupportedMediaType, d)
+		return nil, nil, false
+	}
+	return body, release, true
+}
+
+func checkJSON(body []byte, what string) *kvpb.ErrorDetail {
+	if !utf8.Valid(body) {
+		return invalid("the %s is not JSON in UTF-8: give keys and values that are no text in base64", what)
+	}
+	if !json.Valid(body) {
+		return invalid("the %s does not parse: %v", what, json.Unmarshal(body, &struct{}{}))
+	}
+	return nil
+}
+
 // batch is what a body asks for: reads and writes in any order. writesAt and
 // readsAt hold their positions among the operations.
 type batch struct {
@@ -95,11 +114,8 @@ type batch struct {
 
 // parseBatch refuses the whole body if any part of it is invalid.
 func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
-	if !utf8.Valid(body) {
-		return nil, invalid("the batch is not JSON in UTF-8: give keys and values that are no text in base64")
-	}
-	if !json.Valid(body) {
-		return nil, invalid("the batch does not parse: %v", json.Unmarshal(body, &struct{}{}))
+	if d := checkJSON(body, "batch"); d != nil {
+		return nil, d
 	}
 	b := &batch{}
 	var operations jsonValue
@@ -140,13 +156,7 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 
 func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	var o operation
-	if err := v.fields(o.set); err != nil {
-		return invalid("%v", err)
-	}
-	if err := o.validate(); err != nil {
-		return invalid("%v", err)
-	}
-	if d := o.checkSizes(maxValueBytes); d != nil {
+	if d := o.parse(v, maxValueBytes); d != nil {
 		return d
 	}
 	switch {
@@ -210,7 +220,10 @@ func readOf(a *kvpb.BatchGetAnswer) any {
 	if d := a.GetError(); d != nil {
 		return failed{failureOf(d)}
 	}
-	v := a.GetValue()
+	return foundOf(a.GetValue())
+}
+
+func foundOf(v *kvpb.GetResponse) found {
 	got := found{Found: v.GetFound(), Version: number(v.GetVersion()), Expires: timestamp(v.GetExpiryMs())}
 	if got.Found {
 		got.Value, got.ValueBase64 = split(v.Value)

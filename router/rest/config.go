@@ -16,7 +16,7 @@ import (
 
 // KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
 type KV interface {
-	// Do carries one get, put, delete or increment out.
+	// Do runs one get, put, delete, increment or transaction.
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
 	BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error)
 	BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error)

@@ -28,10 +28,11 @@ func (h *fixture) everyRoute() []route {
 	return all
 }
 
-func TestHeadersAboutTheBodyAreObeyedOrRefused(t *testing.T) {
-	m, s := md5.Sum([]byte(oneWrite)), sha256.Sum256([]byte(oneWrite))
+// headersAbout lists headers that describe a body, by the status that they lead to.
+func headersAbout(body string) map[int][]string {
+	m, s := md5.Sum([]byte(body)), sha256.Sum256([]byte(body))
 	md, sha := base64.StdEncoding.EncodeToString(m[:]), base64.StdEncoding.EncodeToString(s[:])
-	headers := map[int][]string{
+	return map[int][]string{
 		http.StatusOK: {
 			"Content-Encoding: Identity", "Content-Transfer-Encoding: binary", "Content-Type: application/x-www-form-urlencoded",
 			"Content-Type: text/plain; charset=ISO-8859-1", "Content-MD5: " + md, "Digest: SHA-256=" + sha,
@@ -46,16 +47,23 @@ func TestHeadersAboutTheBodyAreObeyedOrRefused(t *testing.T) {
 			"Content-Digest: sha-512=:" + sha + ":", "Content-Digest: new=:AA==:", "Repr-Digest: sha-256",
 		},
 	}
+}
+
+func TestHeadersAboutTheBodyAreObeyedOrRefused(t *testing.T) {
 	h := open(t, Config{})
 	for path, item := range readDocument(t).Paths.Map() {
+		body := oneWrite
+		if path == "/v1/txn" {
+			body = strings.Replace(body, "operations", "then", 1)
+		}
 		for method, op := range item.Operations() {
 			if op.RequestBody == nil {
 				continue
 			}
-			for status, all := range headers {
+			for status, all := range headersAbout(body) {
 				for _, header := range all {
 					clear(h.rows)
-					got := h.do(method, strings.ReplaceAll(path, "{key}", "k"), oneWrite, strings.Split(header, "\n")...)
+					got := h.do(method, strings.ReplaceAll(path, "{key}", "k"), body, strings.Split(header, "\n")...)
 					ok := status == http.StatusOK
 					offers := !ok && strings.HasPrefix(header, "Content-Encoding")
 					if got.status != status || (len(h.rows) > 0) != ok || (got.header.Get("Accept-Encoding") == "identity") != offers {

@@ -22,6 +22,7 @@ type store struct {
 	failing error // of a scan, after its records
 	token   []byte
 	asked   *kvpb.Request
+	txn     *kvpb.TxnResponse // of every transaction
 	scan    *kvpb.ScanRequest
 	hold    chan struct{} // if not nil, calls wait for it
 	held    atomic.Int64  // those that wait
@@ -58,6 +59,13 @@ func (s *store) do(r *kvpb.Request) (*kvpb.Response, error) {
 			got = &kvpb.GetResponse{Found: true, Value: row.Value, Version: row.Version, ExpiryMs: row.ExpiryMs}
 		}
 		return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}, nil
+	case *kvpb.Request_Txn:
+		for _, op := range call.Txn.ThenOps {
+			if put := op.GetWrite().GetPut(); put != nil {
+				s.put(put)
+			}
+		}
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: cmp.Or(s.txn, &kvpb.TxnResponse{Succeeded: true, Applied: true})}}, nil
 	case *kvpb.Request_Put:
 		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: s.put(call.Put)}}, nil
 	case *kvpb.Request_Delete:

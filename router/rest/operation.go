@@ -14,8 +14,8 @@ import (
 // the reads only after the writes, and does not know the number of an operation.
 const maxKeyBytes = command.MaxKey
 
-// operation is one of a batch: get, put, delete or increment. A field that was
-// not given has its zero value.
+// operation is one of a batch or transaction: get, put, delete or increment. A field
+// that was not given has its zero value.
 type operation struct {
 	op             string
 	key, value     []byte
@@ -28,6 +28,16 @@ type operation struct {
 	ifAbsent, ifPresent bool
 	ifVersion           *uint64
 	ifValue             []byte
+}
+
+func (o *operation) parse(v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
+	if err := v.fields(o.set); err != nil {
+		return invalid("%v", err)
+	}
+	if err := o.validate(); err != nil {
+		return invalid("%v", err)
+	}
+	return o.checkSizes(maxValueBytes)
 }
 
 // set decodes one field.

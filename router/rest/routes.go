@@ -49,6 +49,7 @@ func (h *handler) routes() []route {
 		{"DELETE", "/v1/kv/{key...}", h.delete},
 		{"POST", "/v1/increment/{key...}", h.increment},
 		{"POST", "/v1/batch", h.batch},
+		{"POST", "/v1/txn", h.txn},
 		{"GET", "/v1/scan", h.scan},
 		{"GET", "/v1/openapi.json", serveDocument},
 	}

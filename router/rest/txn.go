@@ -1,0 +1,159 @@
+package rest
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// txnAnswer has one answer per operation of the branch that ran.
+type txnAnswer struct {
+	Succeeded bool    `json:"succeeded"`
+	Applied   bool    `json:"applied"`
+	FailedOp  *uint32 `json:"failed_op,omitempty"`
+	Answers   []any   `json:"answers"`
+}
+
+func (h *handler) txn(w http.ResponseWriter, r *http.Request) {
+	body, release, ok := h.operationsBody(w, r, "transaction")
+	if !ok {
+		return
+	}
+	defer release()
+	txn, d := parseTxn(body, h.config.MaxValueBytes)
+	if d != nil {
+		refuse(w, d)
+		return
+	}
+	q := queryOf(r)
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
+	defer cancel()
+	if d := q.done(); d != nil {
+		refuse(w, d)
+		return
+	}
+	answer, err := h.config.KV.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+	if err != nil {
+		refuse(w, detailOf(err))
+		return
+	}
+	got := answer.GetTxn()
+	if taken, busy := h.reserve(int64(2 * got.SizeVT())); busy != nil {
+		write.OmitValues(got, busy)
+	} else {
+		defer taken()
+	}
+	status := http.StatusOK
+	if !got.Succeeded || !got.Applied {
+		status = http.StatusPreconditionFailed
+	}
+	reply(w, status, txnAnswerOf(got))
+}
+
+// parseTxn refuses the whole body if any part of it is invalid.
+func parseTxn(body []byte, maxValueBytes int64) (*kvpb.TxnRequest, *kvpb.ErrorDetail) {
+	if d := checkJSON(body, "transaction"); d != nil {
+		return nil, d
+	}
+	p := txnParser{txn: &kvpb.TxnRequest{}, maxValueBytes: maxValueBytes}
+	var d *kvpb.ErrorDetail
+	err := jsonValue(bytes.TrimSpace(body)).fields(func(name string, v jsonValue) error {
+		switch {
+		case name != "compare" && name != "then" && name != "else":
+			return errUnknownField
+		case v[0] != '[':
+			return v.want("an array")
+		case d == nil:
+			d = p.addAll(name, v)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, invalid("the transaction: %v", err)
+	}
+	return p.txn, d
+}
+
+type txnParser struct {
+	txn           *kvpb.TxnRequest
+	parts         int
+	maxValueBytes int64
+}
+
+func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
+	before := p.parts
+	for _, v := range array.children() {
+		if p.parts == maxOperations {
+			return tooLarge("the transaction has more than %d comparisons and operations, the maximum", maxOperations)
+		}
+		var d *kvpb.ErrorDetail
+		switch list {
+		case "compare":
+			d = p.addCompare(v)
+		case "then":
+			d = p.addOp(&p.txn.ThenOps, v)
+		default:
+			d = p.addOp(&p.txn.ElseOps, v)
+		}
+		if d != nil {
+			d.Message = fmt.Sprintf("%s[%d]: %s", list, p.parts-before, d.Message)
+			return d
+		}
+		p.parts++
+	}
+	return nil
+}
+
+// addCompare accepts the key and condition fields of an operation.
+func (p *txnParser) addCompare(v jsonValue) *kvpb.ErrorDetail {
+	var o operation
+	err := v.fields(func(name string, v jsonValue) error {
+		if !strings.HasPrefix(name, "key") && !strings.HasPrefix(name, "if_") {
+			return errUnknownField
+		}
+		return o.set(name, v)
+	})
+	if err != nil {
+		return invalid("%v", err)
+	}
+	if len(o.key) == 0 || len(o.conditionNames()) != 1 {
+		return invalid(`give "key" and exactly one of "if_absent", "if_present", "if_version" and "if_value"`)
+	}
+	p.txn.Compare = append(p.txn.Compare, &kvpb.Compare{Key: o.key, Condition: o.condition()})
+	return o.checkSizes(p.maxValueBytes)
+}
+
+func (p *txnParser) addOp(branch *[]*kvpb.TxnOp, v jsonValue) *kvpb.ErrorDetail {
+	var o operation
+	switch d := o.parse(v, p.maxValueBytes); {
+	case d != nil:
+		return d
+	case o.op == "get":
+		*branch = append(*branch, &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: o.key}}})
+	default:
+		*branch = append(*branch, &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: o.write()}})
+	}
+	return nil
+}
+
+func txnAnswerOf(got *kvpb.TxnResponse) txnAnswer {
+	out := txnAnswer{Succeeded: got.Succeeded, Applied: got.Applied, Answers: make([]any, len(got.Answers))}
+	if !got.Applied {
+		out.FailedOp = &got.FailedOp
+	}
+	for i, a := range got.Answers {
+		switch {
+		case a.GetError() != nil:
+			out.Answers[i] = failed{failureOf(a.GetError())}
+		case a.GetGet() != nil:
+			out.Answers[i] = foundOf(a.GetGet())
+		default:
+			out.Answers[i] = writeOf(a.GetWrite())
+		}
+	}
+	return out
+}
