@@ -70,6 +70,9 @@ func (m *Machine) afterRollback(ops []command.Command, out Outcome) (Outcome, er
 		case i == int(out.Number) && result.Refusal == 0:
 			result.Previous, err = m.readLive(ops[i].Key)
 			result.Existed = result.Previous != nil
+			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
+				result.Previous = nil // the client may lack the right to read it
+			}
 		}
 		if err != nil {
 			return Outcome{}, err

@@ -127,3 +127,12 @@ func TestATxnBeyondItsLimitsHasNoEffect(t *testing.T) {
 		t.Errorf("at the limit: refusal %d", out.Refusal)
 	}
 }
+
+func TestARollbackReturnsNoValueThatWasNotAskedFor(t *testing.T) {
+	h, put := txnHarness(t), putProposal().Command
+	h.applyAlone(put)
+	out := h.applyAlone(txnOf(nil, []command.Command{{Kind: command.Expire, Key: put.Key, When: command.IfHasTTL}}, nil))
+	if out.Applied || !out.Writes[0].Existed || out.Writes[0].Previous != nil {
+		t.Errorf("%+v", out)
+	}
+}
