@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -160,53 +161,22 @@ func (m *Machine) next(c *command.Command, before *Record) (Record, Outcome) {
 	if before != nil {
 		next = *before
 	}
-	out := Outcome{Applied: true}
-	switch c.Kind {
-	case command.Put:
-		next.Value, next.Expiry = c.Value, m.expiryOf(&c.Expiry, before)
-	case command.Expire:
-		expiry := m.expiryOf(&c.Expiry, before)
-		if before == nil || !allows(c.When, before.Expiry, expiry) {
-			return next, Outcome{Expiry: next.Expiry}
-		}
-		next.Expiry = expiry
-	case command.Increment:
-		next.Value, out.Number, out.Refusal = addInteger(next.Value, before != nil, c.Number)
-	case command.IncrementFloat:
-		next.Value, out.Refusal = addFloat(next.Value, before != nil, c.Value)
-		out.Text = next.Value
-	case command.Append:
-		next.Value, out.Refusal = overwrite(next.Value, len(next.Value), c.Value)
-		out.Number = int64(len(next.Value))
-	case command.SetRange:
-		if len(c.Value) == 0 {
-			return next, m.untouched(next)
-		}
-		next.Value, out.Refusal = overwrite(next.Value, int(c.Number), c.Value)
-		out.Number = int64(len(next.Value))
-	case command.SetBit:
-		next.Value, out.Number, out.Refusal = setBit(next.Value, c.Number, string(c.Value) == "1")
+	if c.Kind == command.SetRange && len(c.Value) == 0 {
+		return next, m.untouched(next)
 	}
-	if out.Refusal != 0 {
-		return next, Outcome{Refusal: out.Refusal}
+	e := effect.Of(c, before != nil, next.Value, next.Expiry, m.state.Time)
+	switch {
+	case e.Refusal != 0:
+		return next, Outcome{Refusal: Refusal(e.Refusal)}
+	case e.Skipped:
+		return next, Outcome{Expiry: next.Expiry}
+	}
+	next.Value, next.Expiry = e.Value, e.Expiry
+	out := Outcome{Applied: true, Number: e.Number}
+	if c.Kind == command.IncrementFloat {
+		out.Text = e.Value
 	}
 	return next, out
-}
-
-// setBit returns a copy of value with one bit set or cleared, and the old bit.
-func setBit(value []byte, offset int64, set bool) (next []byte, old int64, refusal Refusal) {
-	at, shift := int(offset/8), 7-offset%8
-	var b byte
-	if at < len(value) {
-		b = value[at]
-	}
-	old = int64(b >> shift & 1)
-	b &^= 1 << shift
-	if set {
-		b |= 1 << shift
-	}
-	next, refusal = overwrite(value, at, []byte{b})
-	return next, old, refusal
 }
 
 // untouched is the outcome of an empty write.

@@ -42,39 +42,6 @@ func (r *Record) expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= 
 // Expired reports whether the record has expired at shard time now.
 func (r *Record) Expired(now uint64) bool { return r.expired(now) }
 
-// expiryOf is the expiry that a command asks for, 0 for none.
-func (m *Machine) expiryOf(e *command.Expiry, before *Record) uint64 {
-	switch e.Lifetime {
-	case command.For:
-		return m.state.Time + min(e.Ms, math.MaxUint64-m.state.Time)
-	case command.Until:
-		return max(1, e.Ms)
-	case command.AsBefore:
-		if before != nil {
-			return before.Expiry
-		}
-	}
-	return 0
-}
-
-// allows reports whether w permits replacing one expiry with the other.
-func allows(w command.When, has, asked uint64) bool {
-	lasts := func(expiry uint64) uint64 { return expiry - 1 } // 0 (never) wraps to the maximum
-	switch w {
-	case command.IfForever:
-		return has == 0
-	case command.IfHasTTL:
-		return has != 0
-	case command.IfLater:
-		return lasts(asked) > lasts(has)
-	case command.IfSooner:
-		return lasts(asked) < lasts(has)
-	case command.IfExpiresSooner:
-		return has != 0 && lasts(asked) < lasts(has)
-	}
-	return true
-}
-
 // reap removes a record that has expired, if it is still the one that was found
 // in the index.
 func (m *Machine) reap(c *command.Command, stored *Record) Outcome {

@@ -36,23 +36,6 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzFloats checks that a number survives formatting, within the printed precision.
-func FuzzFloats(f *testing.F) {
-	for _, seed := range []string{"1", "-0", "1e5000", "1e-5000", ".5", "3.14159265358979323846", "1e", "+.e1", "0x1", "inf", "99999999999999999999"} {
-		f.Add(seed, "1")
-	}
-	f.Fuzz(func(t *testing.T, value, delta string) {
-		sum, refusal := addFloat([]byte(value), true, []byte(delta))
-		if refusal != 0 {
-			return
-		}
-		same, refusal := addFloat(sum, true, []byte("0"))
-		if refusal != 0 || !bytes.Equal(same, sum) {
-			t.Fatalf("%q + %q = %q, which is read as %q (%d)", value, delta, sum, same, refusal)
-		}
-	})
-}
-
 // FuzzEntries applies arbitrary entries. The result must not depend on batching (R38).
 func FuzzEntries(f *testing.F) {
 	for _, c := range []command.Command{

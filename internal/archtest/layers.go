@@ -12,7 +12,7 @@ const module = "github.com/miruvor/miruvor/"
 // own layer only as neighbours says.
 var layers = [][]string{
 	{"proto", "internal"},
-	{"shard/partition", "shard/command", "shard/engine", "shard/raftlog"},
+	{"shard/partition", "shard/command", "shard/effect", "shard/engine", "shard/raftlog"},
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
@@ -27,6 +27,7 @@ var layers = [][]string{
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
+	"shard/effect":     {"shard/command"},
 	"shard/engine/mem": {"shard/engine"},
 	"shard/raftlog":    {"shard/engine"},
 

@@ -1,6 +1,7 @@
-package shard
+package effect
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 )
@@ -34,4 +35,21 @@ func TestFloatsAddAsRedisDoes(t *testing.T) {
 	if got, refusal := addFloat([]byte("1e4932"), true, []byte("1e4932")); refusal != Overflow {
 		t.Errorf("beyond the range: %.20s (%d)", got, refusal)
 	}
+}
+
+// FuzzFloats checks that a number survives formatting, within the printed precision.
+func FuzzFloats(f *testing.F) {
+	for _, seed := range []string{"1", "-0", "1e5000", "1e-5000", ".5", "3.14159265358979323846", "1e", "+.e1", "0x1", "inf", "99999999999999999999"} {
+		f.Add(seed, "1")
+	}
+	f.Fuzz(func(t *testing.T, value, delta string) {
+		sum, refusal := addFloat([]byte(value), true, []byte(delta))
+		if refusal != 0 {
+			return
+		}
+		same, refusal := addFloat(sum, true, []byte("0"))
+		if refusal != 0 || !bytes.Equal(same, sum) {
+			t.Fatalf("%q + %q = %q, which is read as %q (%d)", value, delta, sum, same, refusal)
+		}
+	})
 }
