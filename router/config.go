@@ -46,6 +46,8 @@ type Config struct {
 	RedisMaxCursors int
 	// RedisAllowFlush lets FLUSHALL and FLUSHDB remove every key of the cluster.
 	RedisAllowFlush bool
+	// RedisSplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
+	RedisSplitMulti bool
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. Default 10,000.

@@ -28,7 +28,7 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	protocol, err := resp.New(resp.Config{
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
-		Guard: r.guard, EditAccess: r.editAccess,
+		SplitMulti: r.config.RedisSplitMulti, Guard: r.guard, EditAccess: r.editAccess,
 	})
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/routes", "router/backend", "router/guard", "router/resp", "router/rest", "router/script", "router/client",
+		"router/optimistic", "router/reserved", "router/routes", "router/backend", "router/guard", "router/resp", "router/rest", "router/script", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operator", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -34,8 +34,9 @@ var neighbours = map[string][]string{
 	"kvnode/rocks": {"kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
-	"router/resp": {"router/guard", "router/script"},
-	"router/rest": {"router/guard"},
+	"router/optimistic": {"router/reserved"},
+	"router/resp":       {"router/optimistic", "router/reserved", "router/guard", "router/script"},
+	"router/rest":       {"router/guard"},
 
 	"pd/placement": {"pd/cluster"},
 	"pd/operator":  {"pd/cluster", "pd/placement"},

@@ -13,6 +13,7 @@ import (
 type Step struct {
 	Args  []string
 	Pause bool
+	Inner []Step // the commands that an EXEC or a script answers
 }
 
 // Sequence makes n steps from a seed.
@@ -223,7 +224,7 @@ func unknown(r *rand.Rand) []string {
 func Run(t testing.TB, theirs, ours *Conn, steps []Step) {
 	t.Helper()
 	for n, s := range steps {
-		if diff := Differ(s.Args, theirs.Do(s.Args...), ours.Do(s.Args...)); diff != "" {
+		if diff := s.differ(theirs.Do(s.Args...), ours.Do(s.Args...)); diff != "" {
 			t.Fatalf("step %d, %q: %s\nafter %s", n, s.Args, diff, history(steps[:n]))
 		}
 		if s.Pause {

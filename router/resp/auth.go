@@ -33,6 +33,8 @@ func (c *command) classify() {
 	switch c.name {
 	case "config|get": // libraries read it at the start, and it holds no secret
 		c.needs.admin = false
+	case "client|no-evict": // it has no effect
+		c.needs.admin = false
 	case "script|flush", "script|kill": // they affect other users
 		c.needs = needs{admin: true}
 	case "publish", "spublish", "watch":
@@ -73,7 +75,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials)
 		return errText
 	}
-	if c.tx != txNone { // a refusal must fail the whole transaction
+	if c.tx.open { // a refusal must fail the whole transaction
 		if errText := c.permit(cmd, args); errText != "" {
 			return errText
 		}

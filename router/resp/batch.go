@@ -39,6 +39,7 @@ type batch struct {
 	store  Store
 	budget *budget.Budget
 	flush  func() // sends the answers that have been gathered
+	slow   func(cmd *command, key []byte, took time.Duration)
 	seed   maphash.Seed
 
 	calls []call
@@ -50,6 +51,8 @@ type batch struct {
 	// indexed on: most batches have one command and never look.
 	byKey   map[uint64]*slot
 	indexed int
+	tags    tagOrder
+	waited  bool // since the last look at the clock
 
 	small     atomic.Int64 // bytes of small responses not charged to the budget
 	missing   atomic.Int64
@@ -61,6 +64,7 @@ type batch struct {
 
 // call is a command that awaits its reply.
 type call struct {
+	cmd   *command
 	reply reply
 	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command
@@ -86,11 +90,11 @@ type slot struct {
 	respond func(*kvpb.Response)
 }
 
-func newBatch(ctx context.Context, s Store, b *budget.Budget, flush func()) *batch {
+func newBatch(ctx context.Context, s Store, b *budget.Budget, flush func(), slow func(*command, []byte, time.Duration)) *batch {
 	timer := time.NewTimer(coalesceDelay)
 	timer.Stop()
 	return &batch{
-		ctx: ctx, store: s, budget: b, flush: flush, seed: maphash.MakeSeed(),
+		ctx: ctx, store: s, budget: b, flush: flush, slow: slow, seed: maphash.MakeSeed(),
 		byKey: map[uint64]*slot{}, completed: make(chan struct{}, 1), timer: timer,
 	}
 }
@@ -99,14 +103,14 @@ func (b *batch) empty() bool { return len(b.calls) == 0 }
 
 // add appends a command. It returns false, changing nothing, if the batch must be executed
 // first.
-func (b *batch) add(asked []keyRequest, r reply, held int) bool {
+func (b *batch) add(asked []keyRequest, c call) bool {
 	if !b.empty() && !b.admits(asked) {
 		return false
 	}
 	for _, a := range asked {
 		b.refs = append(b.refs, b.place(a))
 	}
-	b.calls = append(b.calls, call{r, len(asked), held})
+	b.calls = append(b.calls, c)
 	return true
 }
 
@@ -116,7 +120,10 @@ func (b *batch) admits(asked []keyRequest) bool {
 		return false
 	}
 	for i := range asked {
-		if s := b.find(asked[i].key); s != nil && !s.canShare(&asked[i]) {
+		if !b.tags.admits(b.slots[:b.used], &asked[i]) {
+			return false
+		}
+		if s := b.find(asked[i].key); s != nil && !asked[i].wholeTag && !s.canShare(&asked[i]) {
 			return false
 		}
 	}
@@ -128,7 +135,7 @@ func (s *slot) canShare(a *keyRequest) bool {
 	switch {
 	case !bytes.Equal(s.key, a.key): // hash collision
 		return false
-	case s.certain != nil:
+	case s.certain != nil, s.wholeTag:
 		return false
 	case s.level != a.level:
 		return false // a shard below the higher level would refuse both
@@ -144,6 +151,10 @@ func (s *slot) canShare(a *keyRequest) bool {
 
 // place gives a request a slot, that of its key if it may share it.
 func (b *batch) place(a keyRequest) ref {
+	if a.wholeTag {
+		b.tags.add(&a)
+		return b.push(a)
+	}
 	s := b.find(a.key)
 	if s == nil || !s.canShare(&a) {
 		return b.push(a)
@@ -211,6 +222,9 @@ func (b *batch) fill(s *slot, r *kvpb.Response) {
 
 // valueBytes is what the values of an answer take.
 func (s *slot) valueBytes(r *kvpb.Response) int {
+	if s.wholeTag {
+		return r.SizeVT()
+	}
 	if !s.write {
 		return len(r.GetGet().GetValue())
 	}
@@ -236,6 +250,8 @@ func (b *batch) wake() {
 
 // execute runs the batch and writes all replies in order.
 func (b *batch) execute(w *writer) {
+	began := time.Now()
+	b.waited = true
 	b.start(window)
 	if b.begun == b.used {
 		b.awaitAll()
@@ -247,6 +263,12 @@ func (b *batch) execute(w *writer) {
 		for range c.refs {
 			answers = append(answers, b.await(b.refs[at]))
 			at++
+		}
+		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow
+			b.waited = false
+			if took := time.Since(began); took >= slowAfter {
+				b.slow(c.cmd, b.refs[at-c.refs].slot.key, took)
+			}
 		}
 		c.reply(w, answers)
 		b.budget.Release(budget.Cost(c.held))
@@ -268,11 +290,14 @@ func (b *batch) start(upTo int) {
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
 		s := b.slots[b.begun]
-		if s.certain != nil {
+		switch {
+		case s.certain != nil:
 			b.fill(s, s.certain)
-			continue
+		case s.job != nil:
+			s.job.start(s.respond)
+		default:
+			b.store.Start(b.ctx, s.request, s.respond)
 		}
-		b.store.Start(b.ctx, s.request, s.respond)
 	}
 }
 
@@ -310,6 +335,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 			<-b.completed
 		}
 		b.impatient.Store(false)
+		b.waited = true
 	}
 	answer := s.answer.Load()
 	if s.merged == nil || answer.GetError() != nil {
@@ -338,6 +364,6 @@ func (b *batch) clear() {
 		b.refs, b.answers, b.byKey = nil, nil, map[uint64]*slot{}
 	}
 	b.calls, b.refs = b.calls[:0], b.refs[:0]
-	b.used, b.begun, b.indexed = 0, 0, 0
+	b.used, b.begun, b.indexed, b.tags = 0, 0, 0, tagOrder{}
 	b.small.Store(0)
 }

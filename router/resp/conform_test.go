@@ -3,7 +3,6 @@ package resp_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
 )
@@ -26,7 +25,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 			theirs.Do("flushall")
 			ours.Do("flushall")
 			redistest.Run(t, theirs, ours, redistest.Sequence(seed, steps))
+			redistest.Run(t, theirs, ours, redistest.Transactions(seed, steps/2))
 		})
 	}
-	_ = time.Second
 }

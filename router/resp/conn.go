@@ -41,7 +41,8 @@ type conn struct {
 	batch        *batch
 	planner      planner
 	quit         bool // close after the pending replies
-	tx           txState
+	tx           transaction
+	replies      replyMode
 	err          error // of writing
 	readDeadline readDeadline
 	stall        *time.Timer   // starts read-ahead
@@ -77,7 +78,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.stall.Stop()
 	c.writer.proto, c.writer.flush = 2, c.flush
 	c.clientInfo.proto = 2
-	c.batch = newBatch(ctx, s.config.Store, &s.budget, c.flush)
+	c.batch = newBatch(ctx, s.config.Store, &s.budget, c.flush, c.recordSlow)
 	c.active.Store(c.created.UnixMilli())
 	return c
 }
@@ -88,6 +89,7 @@ func (c *conn) serve() {
 	defer c.onClose()
 	defer c.readAhead.drop()
 	defer c.reader.abandon()
+	defer c.endTransaction()
 	if c.handshake() != nil {
 		return
 	}
@@ -147,6 +149,7 @@ func (c *conn) drain() error {
 			return err
 		}
 		c.dispatch(q)
+		c.advanceReplyMode()
 	}
 	return nil
 }
@@ -176,10 +179,12 @@ func (c *conn) dispatch(q request) {
 		c.reject(q, denied)
 	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
 		c.reject(q, errLoading)
-	case c.tx != txNone && !cmd.immediate:
-		c.add(nil, queued, q.bytes)
+	case c.tx.open && !cmd.immediate:
+		c.enqueue(cmd, q)
 	case cmd.plan != nil:
 		c.plan(cmd, q)
+	case cmd.control != nil:
+		cmd.control(c, q)
 	case cmd.local != nil:
 		c.add(nil, c.local(cmd, q.args), q.bytes)
 		c.quit = cmd.ends
@@ -223,9 +228,10 @@ func (c *conn) local(cmd *command, args [][]byte) reply {
 
 // add puts a command into the batch, after what it must not overtake.
 func (c *conn) add(asked []keyRequest, r reply, held int) {
-	if !c.batch.add(asked, r, held) {
+	next := call{cmd: c.last.Load(), reply: r, refs: len(asked), held: held}
+	if !c.batch.add(asked, next) {
 		c.executeBatch()
-		c.batch.add(asked, r, held)
+		c.batch.add(asked, next)
 	}
 }
 
@@ -248,7 +254,7 @@ func (c *conn) recordCommand(cmd *command) {
 func (c *conn) flush() {
 	c.server.stats.failed.Add(c.writer.failed)
 	c.writer.failed = 0
-	if len(c.writer.buf) == 0 || c.err != nil {
+	if len(c.writer.buf) == 0 || c.err != nil || c.replies != repliesOn {
 		c.writer.buf = c.writer.buf[:0]
 		return
 	}

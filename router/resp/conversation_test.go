@@ -81,6 +81,7 @@ func FuzzConversation(f *testing.F) {
 		"SCAN 0 MATCH [a-\\]* COUNT 9223372036854775807 TYPE string", "HELLO 3 AUTH default x SETNAME \x00", "GETEX a PXAT -1",
 		"EXPIRE a 9223372036854775807 GT", "COMMAND DOCS get nosuch", "CLIENT LIST ID 1 2 x", "CONFIG GET * max*", "GETRANGE a -9223372036854775808 9223372036854775807",
 		"INFO everything", "FLUSHALL ASYNC", "KEYS *", "RANDOMKEY", "OBJECT HELP", "COMMAND INFO get", "RESET", "SELECT 99999999999", "MGET", "MULTI",
+		"WATCH a", "EVAL return(redis.call('incr',KEYS[1])) 1 a", "DELEX a IFNE 1", "CLIENT REPLY SKIP",
 	} {
 		f.Add([]byte(pipeline("set a 41", commands, "get a")))
 	}

@@ -7,6 +7,9 @@
 // introspect.go and info.go. Keyspace scans (scan.go, walk.go) run outside batches. Metrics
 // are in metrics.go.
 //
+// multi.go queues a transaction and exec.go plans it. Scripts (eval.go) run as jobs (job.go) of
+// package optimistic; tags.go keeps both in order within a pipeline.
+//
 // Each connection's goroutine (conn.go) owns its state. The Server (server.go) owns the
 // listener, the connection list, the memory budget and the SCAN cursors (cursors.go).
 //

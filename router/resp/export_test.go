@@ -12,3 +12,9 @@ func (s *Server) Counting() int {
 
 // Held is how much is held of large commands and answers.
 func (s *Server) Held() int64 { return s.budget.Used() }
+
+// Jobs counts the scripts that wait or run.
+func (s *Server) Jobs() int64 { return s.runner.Jobs() }
+
+// Commits counts the commits of scripts.
+func (s *Server) Commits() int64 { return s.runner.Commits.Load() }

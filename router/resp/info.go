@@ -118,7 +118,7 @@ func (s *Server) infoMemory() []string {
 	used, total := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())
 	return []string{
 		"used_memory", itoa(used), "used_memory_rss", itoa(total), "maxmemory", "0", "maxmemory_policy", "noeviction",
-		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max),
+		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.scripts.count()),
 	}
 }
 

@@ -76,7 +76,11 @@ func (w *writer) info(c *command) {
 	w.text(c.name)
 	w.int(int64(c.arity))
 	w.words(strings.Fields(c.flags))
-	w.int(int64(c.keys.first))
+	if c.keys == countedKeys {
+		w.int(0)
+	} else {
+		w.int(int64(c.keys.first))
+	}
 	w.int(int64(c.keys.last))
 	w.int(int64(c.keys.step))
 	w.words(c.aclCategories())
@@ -99,7 +103,7 @@ func (w *writer) words(words []string) {
 func (c *command) aclCategories() []string {
 	has := strings.Fields(c.categories)
 	for flag, category := range map[string]string{"readonly": "read", "write": "write"} {
-		if c.hasFlag(flag) {
+		if c.hasFlag(flag) && c.group != "scripting" {
 			has = append(has, category)
 		}
 	}
@@ -109,7 +113,7 @@ func (c *command) aclCategories() []string {
 		has = append(has, "slow")
 	}
 	var sorted []string
-	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "admin", "fast", "slow", "dangerous", "connection", "transaction"} {
+	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "admin", "fast", "slow", "dangerous", "connection", "transaction", "scripting"} {
 		if slices.Contains(has, category) {
 			sorted = append(sorted, "@"+category)
 		}
@@ -126,12 +130,18 @@ func (w *writer) keySpecs(c *command) {
 	w.array(1)
 	w.dict(3)
 	w.text("flags")
-	if c.hasFlag("write") {
+	if c.hasFlag("write") || c.keys == countedKeys && !c.hasFlag("readonly") {
 		w.words([]string{"RW", "access", "update"})
 	} else {
 		w.words([]string{"RO", "access"})
 	}
 	w.text("begin_search")
+	if c.keys == countedKeys {
+		w.spec("index", "index", c.keys.first-1)
+		w.text("find_keys")
+		w.spec("keynum", "keynumidx", 0, "firstkey", 1, "keystep", 1)
+		return
+	}
 	w.spec("index", "index", c.keys.first)
 	w.text("find_keys")
 	last := c.keys.last

@@ -2,6 +2,7 @@ package resp_test
 
 import (
 	"context"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -57,7 +59,7 @@ func (m *model) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 	m.mu.Lock()
 	var keys []string
 	for key := range m.rows {
-		if _, ok := m.get(key); ok && key >= string(r.Start) && (len(r.End) == 0 || key < string(r.End)) {
+		if _, ok := m.get(key); ok && !reserved.Is([]byte(key)) && key >= string(r.Start) && (len(r.End) == 0 || key < string(r.End)) {
 			keys = append(keys, key)
 		}
 	}
@@ -77,7 +79,7 @@ func (m *model) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 func (m *model) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clear(m.rows)
+	maps.DeleteFunc(m.rows, func(key string, _ row) bool { return !reserved.Is([]byte(key)) })
 	return nil
 }
 
@@ -111,8 +113,10 @@ func (m *model) apply(r *kvpb.Request) *kvpb.Response {
 		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: m.put(call.Put)}}
 	case *kvpb.Request_Delete:
 		old, ok := m.get(string(call.Delete.Key))
-		delete(m.rows, string(call.Delete.Key))
-		a := &kvpb.DeleteResponse{Applied: true, Existed: ok}
+		a := &kvpb.DeleteResponse{Applied: m.holds(call.Delete.Key, call.Delete.Condition), Existed: ok}
+		if a.Applied {
+			delete(m.rows, string(call.Delete.Key))
+		}
 		if ok {
 			a.Previous = &kvpb.Record{Value: old.value}
 		}
@@ -139,6 +143,8 @@ func (m *model) apply(r *kvpb.Request) *kvpb.Response {
 		return m.setBit(call.Generic)
 	case *kvpb.Request_Expire:
 		return m.expire(call.Expire)
+	case *kvpb.Request_Txn:
+		return m.txn(call.Txn)
 	case *kvpb.Request_BatchWrite:
 		return m.batch(call.BatchWrite)
 	}
@@ -163,13 +169,7 @@ func (m *model) applyGet(r *kvpb.GetRequest) *kvpb.Response {
 
 func (m *model) put(r *kvpb.PutRequest) *kvpb.PutResponse {
 	old, ok := m.get(string(r.Key))
-	a := &kvpb.PutResponse{Applied: true}
-	switch r.Condition.GetIs().(type) {
-	case *kvpb.Condition_Absent:
-		a.Applied = !ok
-	case *kvpb.Condition_Present:
-		a.Applied = ok
-	}
+	a := &kvpb.PutResponse{Applied: m.holds(r.Key, r.Condition)}
 	if ok && (r.ReturnPrevious || !a.Applied) {
 		a.Previous = &kvpb.Record{Value: old.value}
 	}

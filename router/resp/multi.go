@@ -1,88 +1,188 @@
 package resp
 
 import (
+	"bytes"
+	"fmt"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 )
 
-// txState is where a connection stands between MULTI and EXEC.
-//
-// Transactions are not supported, but it is EXEC that fails, not MULTI. Clients
-// send the commands of a transaction without waiting for the reply to MULTI, so
-// after a failed MULTI those commands would run one by one.
-type txState uint8
+// transaction is what a connection has collected for its next EXEC (T6). It changes when a
+// command is parsed, never when a reply is written, so the batching of a pipeline has no effect.
+type transaction struct {
+	open    bool // between MULTI and EXEC
+	aborted bool // a command could not be queued
+	queue   []invocation
+
+	watched   map[string]*kvpb.Compare
+	watchLost bool // a WATCH failed, so EXEC cannot tell whether its keys changed
+
+	bytes int // of queue and watched, charged to the budget
+}
+
+// invocation is a command that runs later.
+type invocation struct {
+	cmd  *command
+	args [][]byte
+}
 
 const (
-	txNone   txState = iota
-	txOpen           // commands are answered QUEUED and dropped
-	txFailed         // like txOpen, after a command was rejected
+	abortedBecause = "EXECABORT Transaction discarded because of: "
+	errAborted     = "EXECABORT Transaction discarded because of previous errors."
+	errNotInMulti  = "ERR Command not allowed inside a transaction"
 )
 
-const (
-	abortedBecause    = "EXECABORT Transaction discarded because of: "
-	errAborted        = "EXECABORT Transaction discarded because of previous errors."
-	errNoTransactions = abortedBecause + "Miruvor does not support transactions. Nothing was executed: send the commands without MULTI"
-)
+var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", maxCommandBytes)
 
 func transactionCommands() []command {
-	const flags = "noscript loading stale fast allow_busy"
-	return []command{
-		{
-			name: "multi", arity: 1, flags: flags, categories: "transaction", immediate: true,
-			group: "transactions", since: "1.2.0", complexity: "O(1)", summary: "Start a transaction, which EXEC will refuse", alone: runMulti,
-		},
-		{
-			name: "exec", arity: 1, flags: "noscript loading stale skip_slowlog", categories: "transaction", immediate: true,
-			group: "transactions", since: "1.2.0", complexity: "O(1)", summary: "Refuse a transaction as a whole", alone: runExec,
-		},
-		{
-			name: "discard", arity: 1, flags: flags, categories: "transaction", immediate: true,
-			group: "transactions", since: "2.0.0", complexity: "O(1)", summary: "Discard a transaction", alone: runDiscard,
-		},
+	rows := []command{
+		{name: "multi", arity: 1, since: "1.2.0", summary: "Start a transaction", control: runMulti},
+		{name: "exec", arity: 1, since: "1.2.0", summary: "Run a transaction over the keys of one tag", control: runExec},
+		{name: "discard", arity: 1, since: "2.0.0", summary: "Discard a transaction", control: runDiscard},
+		{name: "watch", arity: -2, keys: allKeys, since: "2.2.0", summary: "Make the next transaction depend on keys", control: runWatch},
+		{name: "unwatch", arity: 1, since: "2.2.0", summary: "Forget the watched keys", alone: runUnwatch},
 	}
+	for i := range rows {
+		row := &rows[i]
+		row.group, row.categories, row.complexity = "transactions", "transaction", "O(1)"
+		row.flags, row.immediate = "noscript loading stale fast allow_busy", row.control != nil
+		if row.name == "exec" {
+			row.flags, row.complexity = "noscript loading stale skip_slowlog", "Depends on the queued commands."
+		}
+	}
+	return rows
 }
 
-func runMulti(c *conn, w *writer, _ [][]byte) {
-	if c.tx != txNone {
-		w.fail("ERR MULTI calls can not be nested")
+func runMulti(c *conn, q request) {
+	if c.tx.open {
+		c.add(nil, fails("ERR MULTI calls can not be nested"), q.bytes)
 		return
 	}
-	c.tx = txOpen
+	c.tx.open = true
+	c.add(nil, replyOK, q.bytes)
+}
+
+func runDiscard(c *conn, q request) {
+	if !c.tx.open {
+		c.add(nil, fails("ERR DISCARD without MULTI"), q.bytes)
+		return
+	}
+	c.endTransaction()
+	c.add(nil, replyOK, q.bytes)
+}
+
+// runWatch reads the versions of keys. No later command starts before it has them.
+func runWatch(c *conn, q request) {
+	if c.tx.open {
+		c.add(nil, fails("ERR WATCH inside MULTI is not allowed"), q.bytes)
+		return
+	}
+	keys := q.args[1:]
+	for _, key := range keys {
+		c.planner.head(key)
+	}
+	c.add(c.planner.asked, func(w *writer, answers []*kvpb.Response) {
+		if errText := c.watch(keys, answers); errText != "" {
+			c.tx.watchLost = true
+			w.fail(errText)
+			return
+		}
+		w.ok()
+	}, q.bytes)
+	c.planner.reset()
+	c.executeBatch()
+}
+
+// entryOverhead is roughly what a watched key or a queued command takes beside its arguments.
+const entryOverhead = 256
+
+func (c *conn) watch(keys [][]byte, answers []*kvpb.Response) (errText string) {
+	if d := failure(answers); d != nil {
+		return textOf(d)
+	}
+	if c.tx.watched == nil {
+		c.tx.watched = map[string]*kvpb.Compare{}
+	}
+	for i, key := range keys {
+		if impossible(key) || c.tx.watched[string(key)] != nil {
+			continue
+		}
+		if errText := c.growTransaction(2*len(key) + entryOverhead); errText != "" {
+			return errText
+		}
+		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), answers[i].GetGet())
+	}
+	return ""
+}
+
+func runUnwatch(c *conn, w *writer, _ [][]byte) {
+	c.endTransaction()
 	w.ok()
 }
 
-func runExec(c *conn, w *writer, _ [][]byte) {
-	switch c.tx {
-	case txNone:
-		w.fail("ERR EXEC without MULTI")
-	case txOpen:
-		w.fail(errNoTransactions)
-	case txFailed:
-		w.fail(errAborted)
-	}
-	c.tx = txNone
-}
-
-func runDiscard(c *conn, w *writer, _ [][]byte) {
-	if c.tx == txNone {
-		w.fail("ERR DISCARD without MULTI")
+// enqueue keeps a command for EXEC.
+func (c *conn) enqueue(cmd *command, q request) {
+	c.server.budget.Release(budget.Cost(q.bytes)) // the transaction is charged instead
+	q.bytes = 0
+	if cmd.notInMulti {
+		c.reject(q, errNotInMulti)
 		return
 	}
-	c.tx = txNone
-	w.ok()
+	if !c.tx.aborted {
+		if errText := c.growTransaction(sizeOf(q.args)); errText != "" {
+			c.reject(q, errText)
+			return
+		}
+		c.tx.queue = append(c.tx.queue, invocation{cmd, q.args})
+	}
+	c.add(nil, replyQueued, 0)
 }
 
-func queued(w *writer, _ []*kvpb.Response) { w.simple("QUEUED") }
+func sizeOf(args [][]byte) int {
+	size := entryOverhead
+	for _, arg := range args {
+		size += len(arg) + argOverhead
+	}
+	return size
+}
+
+func (c *conn) growTransaction(n int) (errText string) {
+	switch {
+	case c.tx.bytes+n > maxCommandBytes:
+		return errMultiTooLarge
+	case !c.server.budget.TryGrow(c.tx.bytes, c.tx.bytes+n):
+		return errTooMuchHeld
+	}
+	c.tx.bytes += n
+	return ""
+}
+
+// endTransaction drops the queued commands and the watched keys.
+func (c *conn) endTransaction() {
+	c.server.budget.Release(budget.Cost(c.tx.bytes))
+	c.tx = transaction{}
+}
+
+func replyOK(w *writer, _ []*kvpb.Response) { w.ok() }
+
+func replyQueued(w *writer, _ []*kvpb.Response) { w.simple("QUEUED") }
 
 // reject answers a command that can be neither run nor queued. As in Redis, a
-// rejected EXEC ends the transaction, and any other command marks it as failed.
+// rejected EXEC ends the transaction, and any other command aborts it.
 func (c *conn) reject(q request, why string) {
+	is := func(name string) bool { return len(q.args) > 0 && bytes.EqualFold(q.args[0], []byte(name)) }
 	switch {
-	case len(q.args) > 0 && c.server.table.lookup(q.args[0]) == c.server.table.byName["exec"]:
-		c.tx, why = txNone, abortedBecause+strings.TrimPrefix(why, "ERR ")
-	case c.tx == txOpen:
-		c.tx = txFailed
+	case is("exec"):
+		c.endTransaction()
+		why = abortedBecause + strings.TrimPrefix(why, "ERR ")
+	case c.tx.open:
+		c.endTransaction()
+		c.tx.open, c.tx.aborted = true, true
+	case is("watch") && why != errArity("watch"):
+		c.tx.watchLost = true
 	}
 	c.add(nil, fails(why), q.bytes)
 }

@@ -1,48 +1,161 @@
 package resp_test
 
 import (
+	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
-const unsupported = "-EXECABORT Transaction discarded because of: Miruvor does not support transactions. " +
-	"Nothing was executed: send the commands without MULTI\r\n"
+var replyDetails = regexp.MustCompile(`(?m)^\$\d+\r\n|^(-\w+)[^\r]*`)
 
-func TestATransactionIsRefusedAsAWhole(t *testing.T) {
-	const commands = "set a 1; MULTI; incr a; set b 2; Exec; incr a; get b"
-	const want = "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n" + unsupported + ":2\r\n$-1\r\n"
-	for _, input := range []string{script(commands), strings.ReplaceAll(commands, "; ", "\r\n") + "\r\n"} {
-		if got := replies(t, input); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
+// exchange sends a pipeline. want has the replies on one line, without lengths and error messages.
+func exchange(t *testing.T, c *redistest.Conn, commands, want string) {
+	t.Helper()
+	c.Send(script(commands))
+	var got []string
+	for range strings.SplitSeq(commands, "; ") {
+		got = append(got, c.Answer())
+	}
+	if strings.Join(strings.Fields(replyDetails.ReplaceAllString(strings.Join(got, ""), "$1")), " ") != want {
+		t.Fatalf("%.300s:\n%.200q\nwant %s", commands, got, want)
 	}
 }
 
-func TestNoCommandRunsInATransaction(t *testing.T) {
+func dialNew(t *testing.T, store resp.Store, change func(*resp.Config)) *redistest.Conn {
+	t.Helper()
+	_, addr := serve(t, store, change)
+	return redistest.Dial(t, addr)
+}
+
+func TestATransactionIsOneRequest(t *testing.T) {
+	m := newModel()
+	exchange(t, dialNew(t, m, nil), "multi; set {t}a x; incr {t}a; incr {t}b; get {t}a; exec", "+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +OK -ERR :1 x")
+	if m.count() != 1 {
+		t.Errorf("%d requests", m.count())
+	}
+}
+
+func TestNoCommandRunsBeforeExec(t *testing.T) {
 	for _, c := range allCommands(t) {
 		switch c.args[0] {
 		case "multi", "exec", "discard", "reset", "quit":
 			continue
 		}
-		m := newModel()
-		got := converse(t, m, byteByByte(script("multi")+redistest.Encode(c.args...)+script("exec; ping")))
-		if got != "+OK\r\n+QUEUED\r\n"+unsupported+"+PONG\r\n" || len(m.started) > 0 {
-			t.Errorf("%q: %q, and %d requests", c.args, got, len(m.started))
+		m, queue := newModel(), script("multi")+redistest.Encode(c.args...)
+		if got := converse(t, m, byteByByte(queue+script("discard; ping"))); !strings.HasSuffix(got, "+OK\r\n+PONG\r\n") || m.count() > 0 {
+			t.Errorf("%q: %q, and %d requests", c.args, got, m.count())
+		}
+		if err := redistest.WellFormed(strings.NewReader(converse(t, m, byteByByte(queue+script("exec"))))); err != nil {
+			t.Errorf("%q: %v", c.args, err)
 		}
 	}
 }
 
-func TestLargeCommandsInATransactionHoldNoMemory(t *testing.T) {
+func TestATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
+	c := dialNew(t, newModel(), nil)
+	exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
+	exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
+	exchange(t, c, "multi; set a 1; eval "+increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
+	exchange(t, c, "multi; set a 1; dbsize; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
+}
+
+func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {
+	c := dialNew(t, intercepted{newModel(), func(r *kvpb.Request) *kvpb.Response {
+		if string(write.TxnKey(r.GetTxn())) == "down" {
+			return refuse(kvpb.Reason_REASON_NO_QUORUM, "")
+		}
+		return nil
+	}}, func(c *resp.Config) { c.SplitMulti = true })
+	exchange(t, c, "multi; mset a 1 b 5; incr down; incr b; exec; get b", "+OK +QUEUED +QUEUED +QUEUED *3 +OK -CLUSTERDOWN :6 6")
+	exchange(t, c, "watch a; multi; incr b; exec", "+OK +OK +QUEUED -CROSSSLOT")
+}
+
+func TestExecFailsAfterAFailedWatch(t *testing.T) {
+	c := dialNew(t, intercepted{newModel(), func(r *kvpb.Request) *kvpb.Response {
+		if r.GetGet() != nil {
+			return refuse(kvpb.Reason_REASON_BUSY, "")
+		}
+		return nil
+	}}, nil)
+	exchange(t, c, "watch a; multi; incr a; exec; multi; incr a; exec", "-TRYAGAIN +OK +QUEUED *-1 +OK +QUEUED *1 :1")
+}
+
+func TestATransactionMayHaveThousandsOfCommandsOnFewKeys(t *testing.T) {
+	got := converse(t, newModel(), strings.NewReader(script("multi; "+strings.Repeat("incr a; ", 3000)+"exec; get a")))
+	if !strings.HasSuffix(got, ":3000\r\n$4\r\n3000\r\n") {
+		t.Error(got[len(got)-200:])
+	}
+}
+
+func TestAQueuedTransactionIsBoundedAndReleased(t *testing.T) {
 	s, addr := serve(t, newModel(), nil)
-	c := redistest.Dial(t, addr)
-	value := strings.Repeat("v", 17<<20)
-	got := c.Do("multi") + c.Do("set", "a", value[:1<<20]) + c.Do("set", "a", value)[:4] + c.Do("set", "a", "1")
-	if got != "+OK\r\n+QUEUED\r\n-ERR+QUEUED\r\n" || s.Held() != 0 {
-		t.Errorf("%q, and %d bytes are held", got, s.Held())
+	value := strings.Repeat("v", 1<<20)
+	for _, end := range []string{"exec", "discard", "reset", "quit"} {
+		c := redistest.Dial(t, addr)
+		if exchange(t, c, "multi; set a "+value, "+OK +QUEUED"); s.Held() == 0 {
+			t.Error("a queued value is not charged")
+		}
+		c.Do(end)
+		waittest.Until(t, "memory is released after "+end, func() bool { return s.Held() == 0 })
 	}
-	if got := c.Do("exec") + c.Do("get", "a"); got != "-EXECABORT Transaction discarded because of previous errors.\r\n$-1\r\n" {
-		t.Error(got)
+	exchange(t, redistest.Dial(t, addr), "multi; "+strings.Repeat("set b "+value+"; ", 17)+"exec; exists b",
+		"+OK "+strings.Repeat("+QUEUED ", 15)+"-ERR +QUEUED -EXECABORT :0")
+	if s.Held() != 0 {
+		t.Errorf("%d bytes are held", s.Held())
 	}
+}
+
+func TestPipelinedTransactionsAndScriptsKeepTheOrderOfEachKey(t *testing.T) {
+	forms := []string{
+		"incr K", "get K", "multi; incr {t}a; incr K; exec", "eval " + increment + " 1 K", "eval " + increment + " 1 K", "set K 7 ifne 8",
+		"eval return(redis.call('incr','K')) 0", "eval return(redis.call('incr','K')) 1 {t}c", "multi; get K; eval " + increment + " 1 K; exec",
+	}
+	r := rand.New(rand.NewPCG(1, 1))
+	var input string
+	for range 400 {
+		key := []string{"{t}a", "{t}b", "c"}[r.IntN(3)]
+		input += script(strings.NewReplacer("KEYS", "KEYS", "K", key).Replace(forms[r.IntN(len(forms))]))
+	}
+	shuffled := intercepted{newModel(), func(*kvpb.Request) *kvpb.Response {
+		time.Sleep(rand.N(200 * time.Microsecond)) // lets concurrent requests overtake each other
+		return nil
+	}}
+	if converse(t, shuffled, strings.NewReader(input)) != converse(t, newModel(), byteByByte(input)) {
+		t.Error("safety violation: a pipeline has other replies than its commands one by one")
+	}
+}
+
+func TestConditionsOnValues(t *testing.T) {
+	for _, form := range []string{"", "eval return(redis.pcall(unpack(ARGV))) 0 "} {
+		c := dialNew(t, newModel(), nil)
+		for _, s := range [][2]string{
+			{"set a 1 ifeq 0; set a 1 ifne 0; set a 2 ifeq 0 get; set a 2 IFEQ 1; get a", "$-1 +OK 1 +OK 2"},
+			{"set a 3 ifne 2; set a 3 ifne 2 get; set a 3 ifne 1 get; get a", "$-1 2 2 3"},
+			{"set a 1 ifeq; set a 1 xx ifeq 3; set a 1 ifeq 3 xx; set a 1 ifeq 3 ifne 2; delex a ifeq; delex a if 3", "-ERR -ERR -ERR -ERR -ERR -ERR"},
+			{"delifeq a 2; delex a ifeq 2; delex a ifne 3; delifeq a 3; delifeq a 3; delex a ifne 3", ":0 :0 :0 :1 :0 :0"},
+			{"incr a; delex a ifeq 1; incr a; delex a ifne 2; incr a; delex a; exists a", ":1 :1 :1 :1 :1 :1 :0"},
+		} {
+			exchange(t, c, form+strings.ReplaceAll(s[0], "; ", "; "+form), s[1])
+		}
+	}
+}
+
+func TestSlowLogKeepsCommandAndKeyButNoValue(t *testing.T) {
+	c := dialNew(t, intercepted{newModel(), func(*kvpb.Request) *kvpb.Response {
+		time.Sleep(11 * time.Millisecond) // a slow shard
+		return nil
+	}}, nil)
+	exchange(t, c, "ping; get a; set a secret; slowlog len", "+PONG $-1 +OK :2")
+	if got := c.Do("slowlog", "get", "1"); !strings.HasPrefix(got, "*1\r\n*6\r\n:1\r\n") || !strings.Contains(got, redistest.Encode("SET", "a")) {
+		t.Errorf("%q", got)
+	}
+	exchange(t, c, "slowlog reset; slowlog get", "+OK *0")
 }

@@ -11,6 +11,7 @@ import (
 // setOptions holds the options of SET and GETEX.
 type setOptions struct {
 	condition *kvpb.Condition
+	test      string // the option that gave the condition, such as "nx"
 	get       bool
 	expiry    *kvpb.Expiry // nil: none was given
 	// badExpiry is what is wrong with the time that was given.
@@ -25,13 +26,18 @@ func parseSet(name string, args [][]byte) (setOptions, string) {
 	for i := 0; i < len(args); i++ {
 		switch option := lower(args[i]); option {
 		case "nx", "xx":
-			if o.condition != nil && o.condition.GetAbsent() != (option == "nx") {
+			if o.test != "" && o.test != option {
 				return o, errSyntax
 			}
-			o.condition = present()
+			o.test, o.condition = option, present()
 			if option == "nx" {
 				o.condition = absent()
 			}
+		case "ifeq", "ifne":
+			if i++; i == len(args) || o.test != "" && o.test != option {
+				return o, errSyntax
+			}
+			o.test, o.condition = option, equal(args[i])
 		case "get":
 			o.get = true
 		default:

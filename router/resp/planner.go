@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/reserved"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -30,14 +31,16 @@ func (p *planner) reset() {
 
 // keyRequest is one request for one key.
 type keyRequest struct {
-	request *kvpb.Request
-	key     []byte
-	write   bool
-	level   level.Level    // that the write needs
-	bytes   int            // of a write
-	former  bool           // the answer to the write may hold the former record,
-	shown   bool           // and the client is shown it
-	certain *kvpb.Response // the answer, if it is known without asking
+	request  *kvpb.Request
+	key      []byte
+	write    bool
+	level    level.Level    // that the write needs
+	bytes    int            // of a write
+	former   bool           // the answer to the write may hold the former record,
+	shown    bool           // and the client is shown it
+	wholeTag bool           // a transaction or job, which may use any key with the tag of key
+	job      *job           // instead of a request
+	certain  *kvpb.Response // the answer, if it is known without asking
 }
 
 // fails is the plan of a command that asks for nothing.
@@ -53,6 +56,9 @@ func (p *planner) head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue
 
 func (p *planner) read(r *kvpb.GetRequest) {
 	a := keyRequest{request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, key: r.Key}
+	if reserved.Is(r.Key) {
+		p.refusal = errReservedKey
+	}
 	if impossible(r.Key) {
 		a.certain = &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}}
 	}
@@ -72,6 +78,8 @@ func (p *planner) write(w *write.Write) {
 	case impossible(w.Key) && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		a.certain = (&write.Result{Op: w.Op}).Response()
 	case p.refusal != "":
+	case reserved.Is(w.Key):
+		p.refusal = errReservedKey
 	case len(w.Key) == 0:
 		p.refusal = errEmptyKey
 	case len(w.Key) > maxKeyBytes:

@@ -15,6 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/script"
 )
 
 // Config says what to serve, and its bounds.
@@ -41,6 +43,10 @@ type Config struct {
 	MaxCursors int
 	// AllowFlush lets FLUSHALL and FLUSHDB remove every key of the store.
 	AllowFlush bool
+	// SplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
+	SplitMulti bool
+	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
+	RetryTime time.Duration
 	// Version is told by INFO and HELLO.
 	Version string
 	// Log may be nil, which disables logging.
@@ -62,6 +68,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CommandTimeout == 0 {
 		c.CommandTimeout = 30 * time.Second
+	}
+	if c.RetryTime == 0 {
+		c.RetryTime = 5 * time.Second
 	}
 	if c.MaxCursors == 0 {
 		c.MaxCursors = 65_536
@@ -94,6 +103,11 @@ type Server struct {
 	cursors    *cursors
 	keyCounter keyCounter
 	stats      stats
+	slow       slowLog
+	runner     *optimistic.Runner
+	engine     *script.Engine
+	scripts    scriptCache
+	running    runningScripts
 	born       time.Time
 
 	stopping  atomic.Bool
@@ -125,6 +139,10 @@ func New(c Config) (*Server, error) {
 		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
 	s.budget.Max = c.MaxHeldBytes
+	s.runner = optimistic.New(optimistic.Config{Start: c.Store.StartInternal, Budget: &s.budget, RetryTime: c.RetryTime})
+	s.engine = script.NewEngine(script.Config{Log: c.Log})
+	s.scripts.store, s.scripts.bySHA = c.Store, map[string]*cachedScript{}
+	s.running.all = map[*runningScript]bool{}
 	return s, nil
 }
 
@@ -245,6 +263,7 @@ func (s *Server) Stop(ctx context.Context) {
 	select {
 	case <-done:
 	case <-ctx.Done():
+		s.running.kill(0)
 		for _, c := range s.list() {
 			_ = c.net.Close()
 		}

@@ -59,6 +59,8 @@ func clientCommand() command {
 	}
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
 	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
+	replies := sub("reply", 3, plain, "3.2.0", "Turn replies on or off", nil)
+	replies.alone, replies.notInMulti = runClientReply, true
 	list.tips, info.tips = "nondeterministic_output", "nondeterministic_output"
 	list.complexity = "O(N) where N is the number of connections"
 	return command{
@@ -69,10 +71,13 @@ func clientCommand() command {
 			sub("getname", 2, plain, "2.6.9", "Get the name of this connection", runClientGetName),
 			sub("setname", 3, plain, "2.6.9", "Name this connection", runClientSetName),
 			sub("setinfo", 4, plain, "7.2.0", "Set the client's library name or version", runClientSetInfo),
-			list, info,
+			sub("no-evict", 3, admin, "7.0.0", "Accepted; clients are never evicted", runOnOff),
+			sub("no-touch", 3, plain, "7.2.0", "Accepted; keys have no access times", runOnOff),
+			list, info, replies,
 			sub("help", 2, "loading stale", "5.0.0", "List the subcommands", help("CLIENT",
 				"GETNAME", "Get the name of this connection.", "ID", "Get the number of this connection.",
 				"INFO", "Describe this connection.", "LIST [TYPE NORMAL | ID <id> [<id> ...]]", "List the connections to this router.",
+				"NO-EVICT <ON | OFF>", "No effect.", "NO-TOUCH <ON | OFF>", "No effect.", "REPLY <ON | OFF | SKIP>", "Turn replies on or off.",
 				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.")),
 		},
 	}
@@ -110,7 +115,9 @@ func runEcho(_ *conn, w *writer, args [][]byte) { w.bulk(args[1]) }
 func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
 
 func runReset(c *conn, w *writer, _ [][]byte) {
-	w.proto, c.tx = 2, txNone
+	c.flush() // earlier replies keep their mode
+	c.endTransaction()
+	w.proto, c.replies = 2, repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	c.caller.Logout()
 	w.simple("RESET")
@@ -197,6 +204,14 @@ func runSelect(_ *conn, w *writer, args [][]byte) {
 	default:
 		w.ok()
 	}
+}
+
+func runOnOff(_ *conn, w *writer, args [][]byte) {
+	if mode := lower(args[2]); mode != "on" && mode != "off" {
+		w.fail(errSyntax)
+		return
+	}
+	w.ok()
 }
 
 func runClientID(c *conn, w *writer, _ [][]byte) { w.int(c.id) }

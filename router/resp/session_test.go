@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -99,7 +100,7 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 		name := here[0].(string)
 		answer, err := theirs.Do(ctx, "command", "info", name).Slice()
 		if err != nil || answer[0] == nil {
-			if name != "client|setinfo" { // of Redis 7.2
+			if !slices.Contains([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, name) { // newer than Redis 7.0
 				t.Errorf("redis knows no %s: %v", name, err)
 			}
 			return

@@ -16,7 +16,12 @@ type Store interface {
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// Ready reports whether the router has routes. It is called forevery command.
+	// StartInternal is Start for the router's own requests. It checks no rights, and reaches
+	// reserved keys.
+	StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
+	// DeleteInternal removes the reserved keys with a prefix that has a tag.
+	DeleteInternal(prefix []byte) error
+	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
 	// Status is what INFO and WAIT tell.
 	Status() Status

@@ -114,11 +114,16 @@ func planSet(p *planner, args [][]byte) reply {
 	if errText != "" {
 		return fails(errText)
 	}
-	p.write(&write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], Condition: o.condition, ReturnPrevious: o.get, Expiry: o.expiry})
+	put, r := write.Write{Op: shardcmd.Put, Key: args[1], Value: args[2], ReturnPrevious: o.get, Expiry: o.expiry}, replyApplied
 	if o.get {
-		return replyPrevious
+		r = replyPrevious
 	}
-	return replyApplied
+	if o.test == "ifne" {
+		return p.writeUnless(&put, o.condition, r)
+	}
+	put.Condition = o.condition
+	p.write(&put)
+	return r
 }
 
 // replyPrevious answers what was there before, whether or not it was replaced.

@@ -23,14 +23,20 @@ type command struct {
 	subs       []command // if it has subcommands
 
 	// One of these is set. plan produces requests, local replies in pipeline order, and alone runs
-	// after all earlier commands were answered.
-	plan  func(p *planner, args [][]byte) reply
-	local func(c *conn, w *writer, args [][]byte)
-	alone func(c *conn, w *writer, args [][]byte)
-	solo  bool // a plan that shares its batch with no other command
-	ends  bool // the connection ends behind the answer
+	// after all earlier commands were answered. control runs at once and adds its own reply.
+	plan    func(p *planner, args [][]byte) reply
+	local   func(c *conn, w *writer, args [][]byte)
+	alone   func(c *conn, w *writer, args [][]byte)
+	control func(c *conn, q request)
+	solo    bool // a plan that shares its batch with no other command
+	ends    bool // the connection ends behind the answer
 
-	immediate bool // runs between MULTI and EXEC too
+	immediate  bool // runs between MULTI and EXEC too
+	notInMulti bool // cannot be queued
+
+	// preview lets a script call a command whose effect cannot be undone. It writes the reply
+	// for the script, from any goroutine and without effect; local or alone runs after the commit.
+	preview func(c *conn, w *writer, args [][]byte)
 }
 
 // keySpec says which arguments are keys.
@@ -41,6 +47,8 @@ var (
 	oneKey   = keySpec{1, 1, 1}
 	allKeys  = keySpec{1, -1, 1}
 	keyPairs = keySpec{1, -1, 2}
+	// countedKeys follow their number, as in EVAL.
+	countedKeys = keySpec{first: 3}
 )
 
 // table finds commands by name. It is made once and only read.
@@ -54,6 +62,7 @@ func newTable() table {
 	for _, group := range [][]command{
 		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(),
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
+		conditionalCommands(), evalCommands(), {scriptCommand(), slowLogCommand()},
 	} {
 		for i := range group {
 			group[i].classify()
@@ -148,6 +157,10 @@ func shown(arg []byte, most int) string {
 func (c *command) keysOf(args [][]byte) [][]byte {
 	if c.keys == noKeys {
 		return nil
+	}
+	if c.keys == countedKeys {
+		keys, _ := parseCountedKeys(args)
+		return keys
 	}
 	last := c.keys.last
 	if last < 0 {

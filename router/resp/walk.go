@@ -10,7 +10,7 @@ import (
 
 // walkCommands operate on the whole keyspace.
 func walkCommands() []command {
-	return []command{
+	rows := []command{
 		{
 			name: "scan", arity: -2, flags: "readonly", categories: "keyspace", tips: "nondeterministic_output request_policy:special",
 			group: "generic", since: "2.8.0", complexity: "O(COUNT) for each call", summary: "Walk over the keys, some at a time", alone: runScan,
@@ -41,6 +41,10 @@ func walkCommands() []command {
 			complexity: "O(N) where N is the number of keys", summary: "Delete all keys, where the router allows it", alone: runFlush,
 		},
 	}
+	for i := range rows {
+		rows[i].notInMulti = true
+	}
+	return rows
 }
 
 // runFlush deletes all keys in steps. It is not atomic: concurrent writes may survive.

@@ -15,6 +15,9 @@ type writer struct {
 	flush  func() // sends what has been gathered
 }
 
+// memoryWriter returns a writer that sends nothing.
+func memoryWriter() *writer { return &writer{proto: 2, flush: func() {}} }
+
 // spill flushes the buffer if it is large.
 func (w *writer) spill() {
 	if len(w.buf) >= maxReplyBytes {
@@ -73,6 +76,22 @@ func (w *writer) null() {
 		return
 	}
 	w.line('_', "")
+}
+
+func (w *writer) nullArray() {
+	if w.proto < 3 {
+		w.line('*', "-1")
+		return
+	}
+	w.null()
+}
+
+// raw writes a reply that is already encoded.
+func (w *writer) raw(reply []byte) {
+	if reply[0] == '-' {
+		w.failed++
+	}
+	w.buf = append(w.buf, reply...)
 }
 
 // array says that n answers follow.

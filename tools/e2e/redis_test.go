@@ -28,6 +28,7 @@ func TestEndToEndRepliesMatchRedis(t *testing.T) {
 				conn.Do("flushall")
 			}
 			redistest.Run(t, redis, ours, redistest.Sequence(1000+seed, 600))
+			redistest.Run(t, redis, ours, redistest.Transactions(1000+seed, 300))
 		})
 	}
 }
@@ -83,10 +84,14 @@ except redis.ResponseError as e:
 for _ in range(20):
     try:
         r.pipeline().mset({"tx:%d" % i: i for i in range(1000)}).incr("tx:n").execute()
-        raise SystemExit("a transaction was accepted")
-    except redis.exceptions.ExecAbortError as e:
-        assert "does not support transactions" in str(e), e
+        raise SystemExit("a transaction over many tags was accepted")
+    except redis.ResponseError as e:
+        assert "give them one {tag}" in str(e), e
 assert r.keys("tx:*") == [], "safety violation: a refused transaction wrote keys"
+assert r.pipeline().incr("{tx}n").expire("{tx}n", 100).get("{tx}m").execute() == [1, True, None]
+with r.lock("lock", timeout=100) as lock:
+    assert lock.extend(100) and r.ttl("lock") > 100
+assert not r.exists("lock")
 assert r.info()["loading"] == 0
 print("fine")
 `

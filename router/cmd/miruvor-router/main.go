@@ -38,6 +38,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.IntVar(&c.RedisMaxClients, "redis-max-clients", 10_000, "maximum Redis client `connections`")
 	f.Int64Var(&c.RedisMaxHeldBytes, "redis-max-held-bytes", 256<<20, "maximum `bytes` of large commands and replies, over all Redis clients")
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", 65_536, "maximum stored SCAN `cursors`")
+	f.BoolVar(&c.RedisSplitMulti, "redis-split-multi", false, "run a MULTI over several tags as one transaction per tag instead of refusing it; it is then not atomic as a whole")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "let FLUSHALL and FLUSHDB remove every key of the cluster")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7403", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")

@@ -1,0 +1,145 @@
+package redistest
+
+import (
+	"bufio"
+	"crypto/sha1"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// runAll is a script that runs the commands in ARGV, each after its length, and returns all replies.
+const runAll = `local replies, i = {}, 1
+while i <= #ARGV do
+  local n = tonumber(ARGV[i])
+  replies[#replies+1] = redis.pcall(unpack(ARGV, i+1, i+n))
+  i = i + n + 1
+end
+return replies`
+
+var runAllSHA = fmt.Sprintf("%x", sha1.Sum([]byte(runAll)))
+
+// Transactions makes about n steps with transactions and scripts over the keys of one tag.
+func Transactions(seed uint64, n int) []Step {
+	r := rand.New(rand.NewPCG(seed, 2))
+	steps := []Step{words("script flush"), words("flushall")}
+	for len(steps) < n {
+		switch r.IntN(8) {
+		case 0, 1:
+			steps = append(steps, transaction(r)...)
+		case 2, 3, 4:
+			steps = append(steps, eval(r))
+		case 5:
+			steps = append(steps, oddity(r))
+		default: // what was committed
+			key := tagged(r)
+			steps = append(steps, words("get "+key), words("pttl "+key))
+		}
+	}
+	return steps
+}
+
+func words(command string) Step { return Step{Args: strings.Fields(command)} }
+
+func transaction(r *rand.Rand) (steps []Step) {
+	if r.IntN(2) == 0 {
+		change := one(r, []string{"set K 1", "del K", "incr K", "expire K 1000", "persist K", "get K", "setnx K 2"})
+		steps = append(steps, Step{Args: append([]string{"watch"}, some(r, 2, tagged)...)}, words(strings.Replace(change, "K", tagged(r), 1)))
+		if r.IntN(5) == 0 {
+			steps = append(steps, words("unwatch"))
+		}
+	}
+	steps = append(steps, words("multi"))
+	end := words(one(r, []string{"exec", "exec", "EXEC", "exec", "exec", "exec", "discard", "exec now"}))
+	for range r.IntN(7) {
+		s := onOneTag(r)
+		switch r.IntN(20) {
+		case 0:
+			steps = append(steps, words(one(r, []string{"multi", "watch {tag}a", "nosuch"}))) // not queued
+		case 1:
+			s = words(one(r, []string{"unwatch", "select 0", "client getname"}))
+		case 2:
+			s = Step{Args: []string{"script", "load", runAll}}
+			steps = append([]Step{s}, steps...) // an EXEC that fails may load it here, but not on Redis
+		case 3, 4:
+			s = eval(r)
+			steps = append([]Step{{Args: []string{"script", "load", runAll}}}, steps...)
+		}
+		steps, end.Inner = append(steps, s), append(end.Inner, s)
+	}
+	return append(steps, end)
+}
+
+func eval(r *rand.Rand) Step {
+	s := Step{Args: []string{one(r, []string{"eval", "eval", "EVAL", "eval_ro"}), runAll}}
+	if r.IntN(2) == 0 {
+		s.Args = []string{one(r, []string{"evalsha", "evalsha", "evalsha", "evalsha_ro"}), mixed(r, runAllSHA)}
+	}
+	keys := some(r, 3, tagged)[1:]
+	s.Args = append(append(s.Args, strconv.Itoa(len(keys))), keys...)
+	for range 1 + r.IntN(6) {
+		inner := onOneTag(r)
+		if r.IntN(20) == 0 {
+			inner = words(one(r, []string{"multi", "nosuch", "client id", "eval x 0", "select 0", "watch {tag}a"}))
+		}
+		s.Args, s.Inner = append(append(s.Args, strconv.Itoa(len(inner.Args))), inner.Args...), append(s.Inner, inner)
+	}
+	return s
+}
+
+// onOneTag draws a command on keys, and moves it to the tagged keys.
+func onOneTag(r *rand.Rand) Step {
+	for {
+		s := step(r)
+		if s.Pause || len(s.Args) < 2 || !slices.Contains(slices.Concat(plainKeys, taggedKeys), s.Args[1]) || !repeatable(s.Args) {
+			continue
+		}
+		for i, arg := range s.Args {
+			if slices.Contains(plainKeys, arg) {
+				s.Args[i] = tagged(r)
+			}
+		}
+		if r.IntN(50) == 0 {
+			s.Args = s.Args[:len(s.Args)-1]
+		}
+		return s
+	}
+}
+
+// repeatable excludes numbers that Lua cannot hold, and comparisons of TTLs that depend on
+// whether a millisecond has passed.
+func repeatable(args []string) bool {
+	relative := args[0] == "expire" || args[0] == "pexpire"
+	return !slices.ContainsFunc(args, func(arg string) bool {
+		return strings.Contains(arg, "922337") || relative && (arg == "gt" || arg == "LT")
+	})
+}
+
+func oddity(r *rand.Rand) Step {
+	return words(one(r, []string{
+		"exec", "discard", "unwatch", "watch", "script flush", "script flush ASYNC", "script flush x", "script kill", "script nosuch",
+		"script exists x " + runAllSHA, "script load return(1)", "evalsha x 9", "evalsha " + runAllSHA + " 9", "eval return(1) -1", "eval return(1) x",
+		"eval redis.call('set',KEYS[1],'x')redis.call('incr',KEYS[1]) 1 {tag}a", "eval return(#redis.call('time')) 0", "eval return(KEYS) 2 a b",
+		"command getkeys eval x 2 a b c", "command getkeys evalsha x 0", "client no-evict off", "client no-evict x", "client reply on", "client reply x",
+		"slowlog reset", "slowlog get 0", "slowlog get -2", "slowlog get 1 2", "slowlog len 1",
+	}))
+}
+
+// differ is Differ for a step whose reply may hold those of other commands.
+func (s Step) differ(redis, ours string) string {
+	head := fmt.Sprintf("*%d\r\n", len(s.Inner))
+	if len(s.Inner) == 0 || !strings.HasPrefix(redis, head) || !strings.HasPrefix(ours, head) {
+		return Differ(s.Args, redis, ours)
+	}
+	theirRest, ourRest := bufio.NewReader(strings.NewReader(redis[len(head):])), bufio.NewReader(strings.NewReader(ours[len(head):]))
+	for _, inner := range s.Inner {
+		var a, b []byte
+		_, _ = readAnswer(theirRest, &a), readAnswer(ourRest, &b) // Conn has parsed them before
+		if diff := inner.differ(string(a), string(b)); diff != "" {
+			return fmt.Sprintf("%.80q: %s", inner.Args, diff)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,117 @@
+package optimistic
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+const (
+	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
+	maxRunTime = 20 * time.Millisecond
+	// After so many conflicts, a round without the turn pauses up to maxPause between attempts.
+	pauseAfter = 8
+	maxPause   = 10 * time.Millisecond
+)
+
+// round is a group of jobs that commit together. No job joins after the first read, so every
+// read lies within the call of every job.
+type round struct {
+	runner    *Runner
+	hash      partition.Hash
+	jobs      []*Job
+	postponed []*Job // to the next round
+	turn      turn
+}
+
+// run finishes or postpones every job.
+func (r *round) run() {
+	began, maxWait := time.Now(), 2*r.runner.config.RetryTime
+	for len(r.jobs) > 0 && began.Sub(r.jobs[0].submitted) > maxWait {
+		r.runner.finish(r.jobs[0], busy("the script waited %v behind others on its keys; nothing was written: send less at once", maxWait))
+		r.jobs = r.jobs[1:]
+	}
+	if len(r.jobs) == 0 {
+		return
+	}
+	r.turn = newTurn(r.jobs[0].Keys[0], r.runner.id)
+	err := r.commit(began.Add(r.runner.config.RetryTime))
+	for _, j := range r.jobs {
+		r.runner.finish(j, err)
+	}
+	if r.turn.held {
+		_, _ = r.runner.call(r.turn.release()) // it expires otherwise
+	}
+}
+
+// commit repeats attempts until one has no conflict.
+func (r *round) commit(deadline time.Time) error {
+	tx := newTx(r.runner, r.hash)
+	defer tx.reset()
+	for conflicts := 0; ; conflicts++ {
+		if done, err := r.attempt(tx, conflicts); done || err != nil {
+			return err
+		}
+		r.runner.Conflicts.Add(1)
+		if conflicts > claimAfter && time.Now().After(deadline) {
+			return busy("other writes changed the script's keys in each of %d attempts; nothing was written: try again", conflicts+1)
+		}
+		if conflicts >= pauseAfter && !r.turn.held {
+			time.Sleep(rand.N(maxPause)) // the end of another router's turn is not announced
+			tx.reset()
+		}
+	}
+}
+
+// attempt runs the jobs and tries to commit. After a conflict tx is ready for the next attempt.
+func (r *round) attempt(tx *Tx, conflicts int) (done bool, err error) {
+	began := time.Now()
+	if err := tx.prefetch(r.jobs); err != nil {
+		return false, err
+	}
+	r.runJobs(tx)
+	txn := tx.commitRequest()
+	if txn == nil {
+		return true, nil
+	}
+	reads := txn.ElseOps
+	r.turn.extend(txn, conflicts, time.Since(began))
+	response, err := r.runner.call(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+	if err != nil {
+		return false, err
+	}
+	result := response.GetTxn()
+	if result.Succeeded {
+		r.turn.held = false
+		r.runner.Commits.Add(1)
+		return true, nil
+	}
+	r.turn.update(result.Answers[len(reads):])
+	tx.restart(reads, result.Answers)
+	return false, nil
+}
+
+// runJobs runs the jobs in order, and keeps those that the commit decides.
+func (r *round) runJobs(tx *Tx) {
+	began, rest := time.Now(), r.jobs
+	r.jobs = r.jobs[:0]
+	for ; len(rest) > 0 && (len(r.jobs) == 0 || time.Since(began) < maxRunTime); rest = rest[1:] {
+		j := rest[0]
+		tx.begin(j.Keys[0])
+		err := r.runner.run(j, tx)
+		if err == nil {
+			r.jobs = append(r.jobs, j)
+			continue
+		}
+		tx.rollBack()
+		if errors.Is(err, errTooLarge) && len(r.jobs) > 0 {
+			break // it may fit alone
+		}
+		r.runner.finish(j, err)
+	}
+	r.postponed = slices.Concat(rest, r.postponed)
+}

@@ -1,0 +1,173 @@
+// Package optimistic runs functions over the keys of one hash as transactions (T8).
+//
+// A function reads from the shard and writes to memory (tx.go). One Txn then compares the
+// versions that were read and stores the final state of each key. After a conflict the function
+// runs again.
+//
+// Functions of one hash wait in one queue, so they never conflict within a router. All that wait
+// run in order and share one read and one commit (round.go): the hotter a key, the less a call
+// costs. Routers that conflict take turns (turn.go).
+//
+// The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
+// The package knows no users: a function checks its caller's rights itself.
+package optimistic
+
+import (
+	"crypto/rand"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+const (
+	maxJobs      = 1 << 16 // waiting or running
+	maxRunning   = 256     // functions at once; each may hold an interpreter
+	maxRoundJobs = 256
+)
+
+// Config connects a Runner to the cluster. All fields are required.
+type Config struct {
+	// Start sends a request and calls respond exactly once.
+	Start func(r *kvpb.Request, respond func(*kvpb.Response))
+	// Budget is charged for the values that transactions hold.
+	Budget *budget.Budget
+	// RetryTime bounds the retries after conflicts. A job may wait in its queue twice as long.
+	RetryTime time.Duration
+}
+
+// Job is one transaction.
+type Job struct {
+	// Keys that Run is expected to use. If they have one hash, Run can use only that hash, and
+	// jobs take effect in the order of Submit. Otherwise Run's first key decides.
+	Keys [][]byte
+	// Run may be called several times, and only the last call counts. An error discards its
+	// writes. Run must return the errors of Tx unchanged.
+	Run func(*Tx) error
+	// Done is called once, with nil after the commit. It must not block.
+	Done func(error)
+
+	submitted time.Time
+}
+
+// Runner runs jobs. It is safe for concurrent use.
+type Runner struct {
+	Commits, Conflicts atomic.Int64
+
+	config  Config
+	id      []byte // the value of turn keys
+	jobs    atomic.Int64
+	running chan struct{} // semaphore
+
+	mu     sync.Mutex
+	queues map[partition.Hash][]*Job // has an entry while the hash has a goroutine
+}
+
+// New returns a Runner. It has no goroutines while it has no jobs.
+func New(c Config) *Runner {
+	return &Runner{config: c, id: []byte(rand.Text()), running: make(chan struct{}, maxRunning), queues: map[partition.Hash][]*Job{}}
+}
+
+// Jobs counts the jobs that wait or run.
+func (r *Runner) Jobs() int64 { return r.jobs.Load() }
+
+// Submit starts a job without blocking.
+func (r *Runner) Submit(j *Job) {
+	j.submitted = time.Now()
+	switch hash, ok := HashOf(j.Keys); {
+	case r.jobs.Add(1) > maxJobs:
+		r.finish(j, busy("%d scripts are waiting, this router's maximum: send less at once", maxJobs))
+	case ok:
+		r.enqueue(hash, j)
+	default:
+		go r.locate(j)
+	}
+}
+
+// HashOf returns the hash of the keys, if they have exactly one.
+func HashOf(keys [][]byte) (partition.Hash, bool) {
+	if len(keys) == 0 {
+		return 0, false
+	}
+	hash := partition.Of(keys[0])
+	for _, key := range keys[1:] {
+		if partition.Of(key) != hash {
+			return 0, false
+		}
+	}
+	return hash, true
+}
+
+// locate runs a job up to its first key, and queues it there. A job without keys ends here.
+func (r *Runner) locate(j *Job) {
+	tx := &Tx{}
+	if err := r.run(j, tx); !errors.Is(err, errLocated) {
+		r.finish(j, err)
+		return
+	}
+	j.Keys = [][]byte{tx.first}
+	r.enqueue(partition.Of(tx.first), j)
+}
+
+func (r *Runner) enqueue(hash partition.Hash, j *Job) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	queue, served := r.queues[hash]
+	r.queues[hash] = append(queue, j)
+	if !served {
+		go r.serve(hash)
+	}
+}
+
+// serve runs rounds until the queue is empty.
+func (r *Runner) serve(hash partition.Hash) {
+	for jobs := r.dequeue(hash, nil); len(jobs) > 0; {
+		round := round{runner: r, hash: hash, jobs: jobs}
+		round.run()
+		jobs = r.dequeue(hash, round.postponed)
+	}
+}
+
+// dequeue appends waiting jobs to jobs. If the result is empty, it removes the queue.
+func (r *Runner) dequeue(hash partition.Hash, jobs []*Job) []*Job {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	queue := r.queues[hash]
+	n := min(len(queue), maxRoundJobs-len(jobs))
+	jobs = append(jobs, queue[:n]...)
+	clear(queue[:n])
+	if r.queues[hash] = queue[n:]; len(jobs) == 0 {
+		delete(r.queues, hash)
+	}
+	return jobs
+}
+
+func (r *Runner) run(j *Job, tx *Tx) error {
+	r.running <- struct{}{}
+	defer func() { <-r.running }()
+	return j.Run(tx)
+}
+
+func (r *Runner) finish(j *Job, err error) {
+	r.jobs.Add(-1)
+	j.Done(err)
+}
+
+// call sends a request and waits for its response.
+func (r *Runner) call(request *kvpb.Request) (*kvpb.Response, error) {
+	responses := make(chan *kvpb.Response, 1)
+	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
+	response := <-responses
+	if d := response.GetError(); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	return response, nil
+}
+
+func busy(format string, args ...any) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, format, args...)
+}

@@ -1,0 +1,169 @@
+package resp
+
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/script"
+)
+
+const errNoScript = "NOSCRIPT No matching script. Please use EVAL."
+
+func evalCommands() []command {
+	rows := []command{
+		{name: "eval", since: "2.6.0", summary: "Run a Lua script over the keys of one tag"},
+		{name: "evalsha", since: "2.6.0", summary: "Run a stored script"},
+		{name: "eval_ro", since: "7.0.0", flags: "readonly ", summary: "Run a Lua script that only reads"},
+		{name: "evalsha_ro", since: "7.0.0", flags: "readonly ", summary: "Run a stored script that only reads"},
+	}
+	for i := range rows {
+		row := &rows[i]
+		row.arity, row.keys, row.flags = -3, countedKeys, row.flags+"noscript stale skip_monitor no_mandatory_keys movablekeys"
+		row.group, row.categories, row.complexity = "scripting", "scripting", "Depends on the script."
+		row.control = func(c *conn, q request) { runEval(c, row, q) }
+	}
+	return rows
+}
+
+func runEval(c *conn, cmd *command, q request) {
+	call, errText := c.parseEval(invocation{cmd, q.args})
+	if errText != "" {
+		c.add(nil, fails(errText), q.bytes)
+		return
+	}
+	asked, r := c.planJob(call.keys, call.run, call.reply)
+	c.add(asked, r, q.bytes)
+}
+
+// scriptCall is one call of a script, as a job or as a step of one.
+type scriptCall struct {
+	conn       *conn
+	script     *script.Script
+	keys, args [][]byte
+	proto      int
+	readOnly   bool
+
+	// Results of the last run.
+	output      []byte
+	afterCommit []invocation
+}
+
+func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
+	bySHA, readOnly := strings.HasPrefix(in.cmd.name, "evalsha"), strings.HasSuffix(in.cmd.name, "_ro")
+	if bySHA && len(in.args[1]) != shaLength {
+		return nil, errNoScript
+	}
+	keys, errText := parseCountedKeys(in.args)
+	if errText != "" {
+		return nil, errText
+	}
+	var s *script.Script
+	var err error
+	if bySHA {
+		s = c.server.scripts.find(lower(in.args[1]), false)
+	} else {
+		s, err = c.server.scripts.add(in.args[1], false)
+	}
+	switch {
+	case err != nil:
+		return nil, err.Error()
+	case s == nil:
+		return nil, errNoScript
+	case readOnly && s.Shebang && !s.NoWrites:
+		return nil, "ERR Can not execute a script with write flag using *_ro command."
+	}
+	return &scriptCall{conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.proto, readOnly: readOnly || s.NoWrites}, ""
+}
+
+func parseCountedKeys(args [][]byte) (keys [][]byte, errText string) {
+	switch n, ok := parseInt(args[2]); {
+	case !ok:
+		return nil, errNotInteger
+	case n > int64(len(args)-3):
+		return nil, "ERR Number of keys can't be greater than number of args"
+	case n < 0:
+		return nil, "ERR Number of keys can't be negative"
+	default:
+		return args[3 : 3+n], ""
+	}
+}
+
+func (s *scriptCall) run(j *job) (err error) {
+	server := s.conn.server
+	ctx, end := server.running.begin(s.conn.ctx)
+	defer end()
+	w := memoryWriter()
+	s.afterCommit = nil
+	s.output, err = server.engine.Run(ctx, s.script, script.Request{
+		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: s.allowed,
+		Call: func(args [][]byte, proto int) ([]byte, error) {
+			w.buf, w.proto = w.buf[:0], proto
+			err := s.call(j, w, args)
+			return w.buf, err
+		},
+	}, nil)
+	if err == nil {
+		err = j.hold(len(s.output))
+	}
+	if err != nil {
+		s.output, s.afterCommit = nil, nil
+	}
+	return err
+}
+
+// call is redis.call. The script sees what it writes to w; an error ends the job.
+func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
+	cmd, errText := s.find(args)
+	switch in := (invocation{cmd, args}); {
+	case errText != "":
+		w.fail(errText)
+	case cmd.preview != nil:
+		cmd.preview(s.conn, w, args)
+		s.afterCommit = append(s.afterCommit, in)
+		return j.hold(sizeOf(args))
+	case cmd.plan == nil:
+		cmd.local(s.conn, w, args)
+	default:
+		step := planRequests(in)
+		if errText := s.conn.permitRequests(cmd.name, step.asked); errText != "" {
+			w.fail(errText)
+			return nil
+		}
+		if _, err := j.answer(&step); err != nil {
+			return err
+		}
+		step.reply(w, step.answers)
+	}
+	return nil
+}
+
+// find looks up a command that the script may run.
+func (s *scriptCall) find(args [][]byte) (cmd *command, errText string) {
+	cmd, errText = s.conn.server.table.find(args)
+	switch {
+	case strings.HasPrefix(errText, "ERR unknown"):
+		return nil, "ERR Unknown Redis command called from script"
+	case errText != "":
+		return nil, "ERR Wrong number of args calling Redis command from script"
+	case cmd.plan == nil && cmd.preview == nil && (cmd.local == nil || cmd.hasFlag("noscript")):
+		return nil, "ERR This Redis command is not allowed from script"
+	case s.readOnly && (cmd.hasFlag("write") || cmd.preview != nil):
+		return nil, "ERR Write commands are not allowed from read-only scripts."
+	case cmd.plan != nil:
+		return cmd, s.conn.permitCommand(cmd) // call checks the keys
+	}
+	return cmd, s.conn.permit(cmd, args)
+}
+
+func (s *scriptCall) allowed(args [][]byte) (allowed, known bool) {
+	cmd, errText := s.conn.server.table.find(args)
+	return errText == "" && s.conn.permit(cmd, args) == "", errText == ""
+}
+
+// reply runs after the commit, on the connection's goroutine.
+func (s *scriptCall) reply(w *writer, _ []*kvpb.Response) {
+	for _, in := range s.afterCommit {
+		in.run(s.conn, memoryWriter())
+	}
+	w.raw(s.output)
+}

@@ -1,0 +1,209 @@
+package resp
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict.
+// With a command that a Txn cannot hold, such as a script, it becomes a job (job.go).
+type execution struct {
+	watched []*kvpb.Compare
+	steps   []step
+	keys    [][]byte // watched, or of requests
+	needJob bool
+	local   bool // a step may change the connection
+}
+
+// step is one command of an execution. One without requests runs when its reply is written:
+// after the commit, and once.
+type step struct {
+	asked   []keyRequest
+	script  *scriptCall
+	answers []*kvpb.Response
+	reply   reply
+}
+
+func runExec(c *conn, q request) {
+	switch {
+	case !c.tx.open:
+		c.add(nil, fails("ERR EXEC without MULTI"), q.bytes)
+		return
+	case c.tx.aborted:
+		c.add(nil, fails(errAborted), q.bytes)
+	case c.tx.watchLost:
+		c.add(nil, func(w *writer, _ []*kvpb.Response) { w.nullArray() }, q.bytes)
+	default:
+		tx := c.tx
+		c.tx = transaction{} // the batch releases its bytes
+		x := &execution{watched: slices.Collect(maps.Values(tx.watched))}
+		asked, r := x.plan(c, tx.queue)
+		if c.add(asked, r, tx.bytes); x.local {
+			c.executeBatch()
+		}
+	}
+	c.endTransaction()
+}
+
+func (x *execution) plan(c *conn, queue []invocation) ([]keyRequest, reply) {
+	for _, compare := range x.watched {
+		x.keys = append(x.keys, compare.Key)
+	}
+	for _, in := range queue {
+		if errText := c.permit(in.cmd, in.args); errText != "" { // rights may have changed
+			return nil, fails(abortedBecause + errText)
+		}
+		x.steps = append(x.steps, x.planStep(c, in))
+	}
+	_, oneHash := optimistic.HashOf(x.keys)
+	switch maySplit := len(x.watched) == 0 && !x.needJob; {
+	case !oneHash && len(x.keys) > 0 && (!maySplit || !c.server.config.SplitMulti):
+		return nil, fails(errCrossSlot(x.keys, maySplit))
+	case x.needJob, oneHash && len(x.keys) > shardcmd.MaxBatch: // a job writes each key once
+		return x.asJob(c)
+	}
+	return x.asTxns()
+}
+
+func (x *execution) planStep(c *conn, in invocation) (s step) {
+	switch {
+	case in.cmd.plan != nil:
+		s = planRequests(in)
+		for _, a := range s.asked {
+			if a.certain == nil {
+				x.keys = append(x.keys, a.key)
+			}
+			x.needJob = x.needJob || a.request.GetBatchWrite() != nil || a.request.GetTxn() != nil
+		}
+	case in.cmd.keys == countedKeys:
+		call, errText := c.parseEval(in)
+		if errText != "" {
+			return step{reply: fails(errText)}
+		}
+		s.script, s.reply, x.needJob = call, call.reply, true
+	default:
+		if in.cmd.name == "script|load" { // for an EVALSHA that follows
+			_, _ = c.server.scripts.add(in.args[2], false) // the command itself reports an error
+		}
+		s.reply, x.local = func(w *writer, _ []*kvpb.Response) { in.run(c, w) }, true
+	}
+	return s
+}
+
+// planRequests plans a command that has a plan.
+func planRequests(in invocation) step {
+	p := planner{name: in.cmd.name}
+	r := in.cmd.plan(&p, in.args)
+	if p.refusal != "" {
+		return step{reply: fails(p.refusal)}
+	}
+	return step{asked: p.asked, reply: r}
+}
+
+// run runs a command that has no plan.
+func (in invocation) run(c *conn, w *writer) {
+	if in.cmd.local != nil {
+		in.cmd.local(c, w, in.args)
+		return
+	}
+	in.cmd.alone(c, w, in.args)
+}
+
+func errCrossSlot(keys [][]byte, maySplit bool) string {
+	other := slices.IndexFunc(keys, func(key []byte) bool { return partition.Of(key) != partition.Of(keys[0]) })
+	text := fmt.Sprintf("CROSSSLOT the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", keys[0], keys[other])
+	if maySplit {
+		text += ", use a pipeline without MULTI, or start the router with --redis-split-multi"
+	}
+	return text
+}
+
+// asTxns makes one Txn for each hash. There are several only with Config.SplitMulti.
+func (x *execution) asTxns() ([]keyRequest, reply) {
+	var txns []keyRequest
+	index := map[partition.Hash]int{}
+	txnOf := func(key []byte) int {
+		hash := partition.Of(key)
+		if _, ok := index[hash]; !ok {
+			index[hash], txns = len(txns), append(txns, txnRequest(key, &kvpb.TxnRequest{Compare: x.watched, NonAtomic: true}))
+		}
+		return index[hash]
+	}
+	if len(x.watched) > 0 {
+		txnOf(x.watched[0].Key)
+	}
+	type position struct {
+		txn, op int
+		answer  **kvpb.Response
+	}
+	positions := make([]position, 0, len(x.keys))
+	for i := range x.steps {
+		s := &x.steps[i]
+		s.answers = make([]*kvpb.Response, len(s.asked))
+		for j, a := range s.asked {
+			if s.answers[j] = a.certain; a.certain == nil {
+				n := txnOf(a.key)
+				txn := txns[n].request.GetTxn()
+				positions = append(positions, position{n, len(txn.ThenOps), &s.answers[j]})
+				txn.ThenOps, txns[n].write = append(txn.ThenOps, write.ToTxn(a.request)), txns[n].write || a.write
+			}
+		}
+	}
+	return txns, func(w *writer, results []*kvpb.Response) {
+		if d := failure(results); d != nil && len(results) == 1 {
+			w.fail(textOf(d))
+			return
+		}
+		unchanged := len(x.watched) == 0 || results[0].GetTxn().GetSucceeded()
+		for _, p := range positions {
+			if *p.answer = results[p.txn]; results[p.txn].GetTxn().GetSucceeded() {
+				*p.answer = write.FromTxn(results[p.txn].GetTxn().Answers[p.op])
+			}
+		}
+		x.reply(w, unchanged)
+	}
+}
+
+func txnRequest(key []byte, txn *kvpb.TxnRequest) keyRequest {
+	return keyRequest{request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, key: key, wholeTag: true}
+}
+
+func (x *execution) asJob(c *conn) ([]keyRequest, reply) {
+	keys, unchanged := x.keys, false
+	for _, s := range x.steps {
+		if s.script != nil {
+			keys = append(keys, s.script.keys...)
+		}
+	}
+	return c.planJob(keys, func(j *job) (err error) {
+		if unchanged, err = j.tx.Holds(x.watched); !unchanged {
+			return err
+		}
+		for i := range x.steps {
+			if err := j.runStep(&x.steps[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func(w *writer, _ []*kvpb.Response) { x.reply(w, unchanged) })
+}
+
+// reply writes the replies of all steps, or nil if a watched key has changed.
+func (x *execution) reply(w *writer, unchanged bool) {
+	if !unchanged {
+		w.nullArray()
+		return
+	}
+	w.array(len(x.steps))
+	for _, s := range x.steps {
+		s.reply(w, s.answers)
+		w.spill()
+	}
+}

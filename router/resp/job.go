@@ -1,0 +1,120 @@
+package resp
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/script"
+)
+
+const (
+	maxJobReplyBytes = 64 << 20
+	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
+	freeJobBytes = maxFreeBytes / maxBatchCalls
+)
+
+var errJobReplyTooLarge = script.Error(fmt.Sprintf("ERR the replies have more than %d bytes; nothing was written: ask for less", maxJobReplyBytes))
+
+// job is an EVAL or EXEC that runs as an optimistic transaction (T8). From start until the
+// response a goroutine of the runner owns it, before and after that the connection's.
+type job struct {
+	conn *conn
+	keys [][]byte
+	body func(*job) error
+
+	tx    *optimistic.Tx // of the current run
+	held  int            // bytes of its replies
+	moved int            // bytes that it read and wrote, for quotas
+	err   error
+}
+
+// planJob plans a job. Its body may run several times; committed runs once, after the commit.
+func (c *conn) planJob(keys [][]byte, body func(*job) error, committed reply) ([]keyRequest, reply) {
+	j := &job{conn: c, keys: keys, body: body}
+	a := keyRequest{job: j, wholeTag: true}
+	if _, ok := optimistic.HashOf(keys); ok {
+		a.key = keys[0]
+	}
+	return []keyRequest{a}, func(w *writer, _ []*kvpb.Response) {
+		defer j.release()
+		if c.caller.Metered() {
+			c.caller.ChargeResponse(j.moved)
+		}
+		switch {
+		case j.err == nil:
+			committed(w, nil)
+		case errors.As(j.err, new(script.Error)):
+			w.fail(j.err.Error())
+		default:
+			w.fail(textOfError(j.err))
+		}
+	}
+}
+
+func (j *job) start(respond func(*kvpb.Response)) {
+	j.conn.server.runner.Submit(&optimistic.Job{
+		Keys: j.keys,
+		Run: func(tx *optimistic.Tx) error {
+			j.release()
+			j.tx, j.moved = tx, 0
+			return j.body(j)
+		},
+		Done: func(err error) {
+			j.tx, j.err = nil, err
+			respond(&kvpb.Response{})
+		},
+	})
+}
+
+// runStep runs a queued command, and keeps what its reply needs.
+func (j *job) runStep(s *step) error {
+	if s.script != nil {
+		return s.script.run(j)
+	}
+	size, err := j.answer(s)
+	if err != nil {
+		return err
+	}
+	return j.hold(size)
+}
+
+// answer executes the requests of a step, and returns the size of the answers.
+func (j *job) answer(s *step) (size int, err error) {
+	s.answers = s.answers[:0]
+	for _, a := range s.asked {
+		answer := a.certain
+		if answer == nil {
+			if answer, err = j.tx.Do(a.request); err != nil {
+				return 0, err
+			}
+		}
+		if size += answer.SizeVT(); size > maxJobReplyBytes {
+			return 0, errJobReplyTooLarge
+		}
+		s.answers = append(s.answers, answer)
+		j.moved += a.bytes
+	}
+	j.moved += size
+	return size, nil
+}
+
+// hold charges n bytes until the job's reply is written.
+func (j *job) hold(n int) error {
+	switch {
+	case j.held+n > maxJobReplyBytes:
+		return errJobReplyTooLarge
+	case !j.conn.server.budget.TryAcquire(jobCost(j.held+n) - jobCost(j.held)):
+		return script.Error(errTooMuchHeld)
+	}
+	j.held += n
+	return nil
+}
+
+func (j *job) release() {
+	j.conn.server.budget.Release(jobCost(j.held))
+	j.held = 0
+}
+
+func jobCost(bytes int) int { return max(0, bytes-freeJobBytes) }

@@ -1,0 +1,40 @@
+package resp
+
+// replyMode is the state of CLIENT REPLY. Unless it is repliesOn, flush discards the replies.
+type replyMode uint8
+
+const (
+	repliesOn replyMode = iota
+	repliesOff
+	skipNext    // the current command is CLIENT REPLY SKIP
+	skipCurrent // the one after it
+)
+
+func runClientReply(c *conn, w *writer, args [][]byte) {
+	c.flush() // earlier replies keep the earlier mode
+	switch lower(args[2]) {
+	case "on":
+		c.replies = repliesOn
+		w.ok()
+	case "off":
+		c.replies = repliesOff
+	case "skip":
+		if c.replies != repliesOff {
+			c.replies = skipNext
+		}
+	default:
+		w.fail(errSyntax)
+	}
+}
+
+// advanceReplyMode runs after each command.
+func (c *conn) advanceReplyMode() {
+	switch c.replies {
+	case skipNext:
+		c.replies = skipCurrent
+	case skipCurrent:
+		c.executeBatch()
+		c.flush()
+		c.replies = repliesOn
+	}
+}

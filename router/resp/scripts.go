@@ -1,0 +1,116 @@
+package resp
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/router/script"
+)
+
+func scriptCommand() command {
+	const everywhere = "request_policy:all_nodes response_policy:all_succeeded"
+	subs := []command{
+		{name: "load", arity: 3, flags: "noscript stale", tips: everywhere, summary: "Store a script for all routers", alone: runScriptLoad},
+		{
+			name: "exists", arity: -3, flags: "noscript", tips: "request_policy:all_shards response_policy:agg_logical_and",
+			summary: "See whether scripts are stored", alone: runScriptExists,
+		},
+		{name: "flush", arity: -2, flags: "noscript", tips: everywhere, summary: "Remove all stored scripts", alone: runScriptFlush},
+		{
+			name: "kill", arity: 2, flags: "noscript allow_busy", tips: "request_policy:all_shards response_policy:one_succeeded",
+			summary: "Stop the slow scripts of this router", alone: runScriptKill,
+		},
+		{name: "help", arity: 2, flags: "loading stale", summary: "List the subcommands", local: help("SCRIPT",
+			"EXISTS <sha1> [<sha1> ...]", "See whether scripts are stored.", "FLUSH [ASYNC|SYNC]", "Remove all stored scripts.",
+			"KILL", "Stop the slow scripts of this router.", "LOAD <script>", "Store a script for all routers.")},
+	}
+	for i := range subs {
+		sub := &subs[i]
+		sub.name, sub.group, sub.categories = "script|"+sub.name, "scripting", "scripting"
+		sub.since, sub.complexity = "2.6.0", "O(N) where N is the number of scripts concerned"
+	}
+	return command{
+		name: "script", arity: -2, group: "scripting", since: "2.6.0", complexity: "Depends on subcommand.", summary: "Commands about scripts", subs: subs,
+	}
+}
+
+func runScriptLoad(c *conn, w *writer, args [][]byte) {
+	s, err := c.server.scripts.add(args[2], true)
+	if err != nil {
+		w.fail(err.Error())
+		return
+	}
+	w.text(s.SHA)
+}
+
+func runScriptExists(c *conn, w *writer, args [][]byte) {
+	w.array(len(args) - 2)
+	for _, sha := range args[2:] {
+		w.truth(len(sha) == shaLength && c.server.scripts.find(lower(sha), true) != nil)
+	}
+}
+
+func runScriptFlush(c *conn, w *writer, args [][]byte) {
+	if len(args) > 3 || len(args) == 3 && lower(args[2]) != "async" && lower(args[2]) != "sync" {
+		w.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return
+	}
+	err := c.server.scripts.flush()
+	if c.caller.Audit("script|flush", "", err); err != nil {
+		w.fail(textOfError(err))
+		return
+	}
+	w.ok()
+}
+
+func runScriptKill(c *conn, w *writer, _ [][]byte) {
+	if !c.server.running.kill(killAfter) {
+		w.fail("NOTBUSY No scripts in execution right now.")
+		return
+	}
+	c.caller.Audit("script|kill", "", nil)
+	w.ok()
+}
+
+// killAfter spares the ordinary scripts that run beside a stuck one.
+const killAfter = 100 * time.Millisecond
+
+// runningScripts is the set of scripts that SCRIPT KILL can stop.
+type runningScripts struct {
+	mu  sync.Mutex
+	all map[*runningScript]bool
+}
+
+type runningScript struct {
+	began  time.Time
+	cancel context.CancelCauseFunc
+}
+
+// begin returns the context of a run. The caller must call end.
+func (r *runningScripts) begin(parent context.Context) (ctx context.Context, end func()) {
+	ctx, cancel := context.WithCancelCause(parent)
+	run := &runningScript{time.Now(), cancel}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.all[run] = true
+	return ctx, func() {
+		cancel(nil)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.all, run)
+	}
+}
+
+// kill stops the scripts that have run for at least age, and reports whether there were any.
+func (r *runningScripts) kill(age time.Duration) (killed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for run := range r.all {
+		if time.Since(run.began) >= age {
+			run.cancel(script.ErrKilled)
+			killed = true
+		}
+	}
+	return killed
+}
