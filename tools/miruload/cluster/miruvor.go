@@ -3,7 +3,12 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"net"
 	"path/filepath"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/listen"
 )
 
 // Miruvor starts a placement driver, three stores and a router with default
@@ -33,5 +38,33 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
 		return err
+	})
+}
+
+// AddRouter starts a second router for a cluster of Miruvor, and returns its Redis address.
+func (c *Cluster) AddRouter(ctx context.Context, binDir string) (string, error) {
+	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
+	if err != nil {
+		return "", err
+	}
+	ports, err := listen.FreePorts(1)
+	if err != nil {
+		return "", err
+	}
+	addr := fmt.Sprintf("127.0.0.1:%d", ports[0])
+	err = c.started("router", "router-2", filepath.Join(binDir, "miruvor-router"),
+		"--pd="+ready.PD[0].Addr, "--redis-addr="+addr, "--addr=127.0.0.1:0", "--http-addr=off", "--metrics-addr=127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	client := redis.NewClient(&redis.Options{Addr: addr})
+	defer client.Close()
+	return addr, c.await(ctx, func(ctx context.Context) error {
+		conn, err := net.Dial("tcp", addr) // the client would log its failure
+		if err != nil {
+			return err
+		}
+		conn.Close()
+		return client.Ping(ctx).Err()
 	})
 }
