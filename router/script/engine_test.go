@@ -69,6 +69,7 @@ func TestTheMemoryLimitComesBeforeTheAllocation(t *testing.T) {
 		`string.format(('%s'):rep(12), s, s, s, s, s, s, s, s, s, s, s, s)`,
 		`local function f() s:gsub('$', f) end f()`,
 		`local function f(...) f(s .. 1, ...) end f()`,
+		`local function f(...) f(1, ...) end f()`,
 		`cjson.encode(wide)`,
 		`cmsgpack.pack(wide)`,
 		`return wide`,

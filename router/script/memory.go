@@ -17,14 +17,16 @@ const (
 
 // What gopher-lua's values take on the Go heap, rounded up.
 const (
-	slotBytes     = 16
-	boxBytes      = 16 // a number, or the header of a string
-	tableBytes    = 160
-	hashBytes     = 640 // the maps of a table with any key outside its array
-	hashKeyBytes  = 160
-	functionBytes = 64
-	upvalueBytes  = 320 // a number in it keeps a block of 32 alive
-	threadBytes   = 96 * maxCallDepth
+	slotBytes      = 16
+	boxBytes       = 16 // a number, or the header of a string
+	tableBytes     = 160
+	hashBytes      = 640 // the maps of a table with any key outside its array
+	hashKeyBytes   = 160
+	functionBytes  = 64
+	blockBytes     = 256 // what a number keeps alive outside a table, see detach
+	upvalueBytes   = 64 + blockBytes
+	stackSlotBytes = slotBytes + blockBytes
+	threadBytes    = 96 * maxCallDepth
 )
 
 // memory is the account of a run. Go does not report what it frees, so used only
@@ -37,8 +39,13 @@ type memory struct {
 
 // charge accounts for n bytes that the caller is about to allocate.
 func (s *state) charge(n int) {
-	s.poll()
 	s.scratch += int64(n)
+	s.account(n)
+}
+
+// account adds n bytes that are reachable or part of scratch, and enforces the limits.
+func (s *state) account(n int) {
+	s.poll()
 	s.used += int64(n)
 	if s.used <= s.measureAt {
 		return
@@ -91,8 +98,8 @@ func (s *state) reachableBytes() int64 {
 	m := marker{seen: map[any]bool{}}
 	m.mark(s.globals)
 	for _, thread := range s.threads {
-		m.bytes += threadBytes + stackBytes(thread)
-		for _, v := range stackOf(thread) {
+		m.bytes += threadBytes + len(*stackOf(thread))*stackSlotBytes
+		for _, v := range *stackOf(thread) {
 			m.mark(v)
 		}
 	}
@@ -191,21 +198,19 @@ var (
 	stackField       = sliceField(registryField.Type.Elem(), "array")
 )
 
-func sliceField(owner reflect.Type, name string) func(unsafe.Pointer) []lua.LValue {
+func sliceField(owner reflect.Type, name string) func(unsafe.Pointer) *[]lua.LValue {
 	field, _ := owner.FieldByName(name)
 	if field.Type != reflect.TypeFor[[]lua.LValue]() {
 		panic("script: this version of gopher-lua has no slice " + owner.Name() + "." + name)
 	}
-	return func(p unsafe.Pointer) []lua.LValue { return *(*[]lua.LValue)(unsafe.Add(p, field.Offset)) }
+	return func(p unsafe.Pointer) *[]lua.LValue { return (*[]lua.LValue)(unsafe.Add(p, field.Offset)) }
 }
 
-func arrayOf(t *lua.LTable) []lua.LValue { return arrayField(unsafe.Pointer(t)) }
+func arrayOf(t *lua.LTable) []lua.LValue { return *arrayField(unsafe.Pointer(t)) }
 
 // keysOf returns the keys outside the array, including all that were ever deleted.
-func keysOf(t *lua.LTable) []lua.LValue { return keysField(unsafe.Pointer(t)) }
+func keysOf(t *lua.LTable) []lua.LValue { return *keysField(unsafe.Pointer(t)) }
 
-func stackOf(thread *lua.LState) []lua.LValue {
+func stackOf(thread *lua.LState) *[]lua.LValue {
 	return stackField(reflect.ValueOf(thread).Elem().FieldByIndex(registryField.Index).UnsafePointer())
 }
-
-func stackBytes(thread *lua.LState) int { return len(stackOf(thread)) * slotBytes }

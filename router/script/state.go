@@ -12,6 +12,7 @@ import (
 
 const (
 	maxCallDepth   = 1024 // of one thread; the frames are allocated at once
+	minStackSlots  = 256
 	maxStackSlots  = 1 << 16
 	maxPcallDepth  = 64
 	maxIdleThreads = 3
@@ -50,15 +51,24 @@ type run struct {
 	aborted  error
 }
 
-// threadContext leads from a thread to its state. The virtual machine polls it
-// before every instruction.
+// threadContext leads from a thread to its state.
 type threadContext struct {
 	context.Context
-	state *state
+	state        *state
+	stack        *[]lua.LValue
+	chargedSlots int
 }
 
-func (t *threadContext) Done() <-chan struct{} { return t.state.done }
-func (t *threadContext) Err() error            { return t.state.ctx.Err() }
+// Done is called before every instruction. It is the only place that sees the stack grow.
+func (t *threadContext) Done() <-chan struct{} {
+	if grown := len(*t.stack) - t.chargedSlots; grown > 0 {
+		t.chargedSlots += grown
+		t.state.account(grown * stackSlotBytes)
+	}
+	return t.state.done
+}
+
+func (t *threadContext) Err() error { return t.state.ctx.Err() }
 
 func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
@@ -80,11 +90,11 @@ func newState(e *Engine) *state {
 func (s *state) addThread() {
 	thread := lua.NewState(lua.Options{
 		SkipOpenLibs: true, CallStackSize: maxCallDepth,
-		RegistrySize: 256, RegistryGrowStep: 2048, RegistryMaxSize: maxStackSlots,
+		RegistrySize: minStackSlots, RegistryGrowStep: 1024, RegistryMaxSize: maxStackSlots,
 	})
 	thread.Env, thread.G.Global = s.globals, s.globals
 	thread.SetMetatable(lua.LString(""), s.engine.stringMeta)
-	thread.SetContext(&threadContext{context.Background(), s})
+	thread.SetContext(&threadContext{context.Background(), s, stackOf(thread), minStackSlots})
 	s.threads = append(s.threads, thread)
 }
 
@@ -95,6 +105,12 @@ func (s *state) release() {
 	}
 	if s.large || s.aborted != nil || len(s.threads) > maxIdleThreads {
 		return
+	}
+	for _, thread := range s.threads {
+		if len(*stackOf(thread)) > minStackSlots {
+			return
+		}
+		thread.SetTop(0)
 	}
 	s.globals.RawSetString("KEYS", lua.LFalse)
 	s.globals.RawSetString("ARGV", lua.LFalse)
@@ -188,11 +204,9 @@ func (c call) try(n int) lua.LValue {
 	}
 	scratch := c.scratch
 	if c.pcalls+1 == len(c.threads) {
-		c.charge(threadBytes)
 		c.addThread()
+		c.account(threadBytes + minStackSlots*stackSlotBytes)
 	}
-	c.charge(stackBytes(c.LState)) // the virtual machine grows it unseen
-	c.scratch = scratch
 	thread := c.threads[c.pcalls+1]
 	thread.SetTop(0)
 	thread.Push(c.enter)
