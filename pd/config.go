@@ -68,12 +68,23 @@ type Config struct {
 	// a leader whose disk is slow for so long.
 	LeaseTTL time.Duration
 
+	// AdminPasswordFile makes a new cluster start with authentication, and holds the password of
+	// its first administrator. A missing file is created.
+	AdminPasswordFile string
+	// AuditLog is the file of the audit log. Default Log.
+	AuditLog string
+	// Insecure declares the network trusted: there are no security warnings, and users work
+	// without certificate roles.
+	Insecure bool
+
 	TLS tlsconfig.Files
 	// Log defaults to none.
 	Log *slog.Logger
 
 	// timing lets tests shorten the view's timeouts.
 	timing cluster.Timing
+	// iterations lets tests hash the first password quickly.
+	iterations uint32
 }
 
 const (

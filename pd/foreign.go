@@ -32,7 +32,7 @@ func (s *Server) checkStream(srv any, in grpc.ServerStream, info *grpc.StreamSer
 
 func (s *Server) checkCall(ctx context.Context, method string) error {
 	if t := s.leading(); t != nil {
-		return t.checkCaller(client.CallerOf(ctx))
+		return t.checkCaller(s.memberOf(ctx))
 	}
 	if needsLeader(method) {
 		return s.notLeader() // a term that begins right now must not serve the call unchecked

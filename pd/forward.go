@@ -87,14 +87,14 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 		return ctx, nil, nil
 	}
 	conn, err := f.leader()
-	ctx = client.CallerOf(ctx).Outgoing(ctx)
+	ctx = client.CallerOf(ctx).Outgoing(f.server.withOrigin(ctx))
 	return metadata.AppendToOutgoingContext(ctx, forwardedBy, f.server.config.Name), conn, err
 }
 
 // needsLeader reports whether only a leader can answer.
 func needsLeader(method string) bool {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	return service == pdpb.Placement_ServiceDesc.ServiceName ||
+	return service == pdpb.Placement_ServiceDesc.ServiceName || service == pdpb.Access_ServiceDesc.ServiceName ||
 		service == pdpb.PD_ServiceDesc.ServiceName && name != "Discover"
 }
 

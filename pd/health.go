@@ -31,6 +31,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	cluster.Tell(status, append(s.findDrivers(), s.findLowDisk()...))
 	cluster.Tell(status, s.findCertificates())
 	status.PdLeader = s.Addr()
+	status.Warnings = s.securityWarnings(t.policy.Load())
 	return status
 }
 

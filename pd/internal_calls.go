@@ -8,18 +8,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/tlsconfig"
-	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// internalCalls are the methods that only stores and routers call. They share a port with the
-// admin API, so the certificate is checked for each call. That must precede forwarding, which uses
-// this driver's certificate.
-var internalCalls = map[string]bool{
-	pdpb.PD_Register_FullMethodName:     true,
-	pdpb.PD_Heartbeat_FullMethodName:    true,
-	pdpb.PD_WatchRoutes_FullMethodName:  true,
-	pdpb.PD_AttachRouter_FullMethodName: true,
-}
+// The calls of stores and routers share a port with the admin API, so the certificate is checked
+// for each call. That must precede forwarding, which uses this driver's certificate.
 
 func (s *Server) internalUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := s.checkInternal(ctx, info.FullMethod); err != nil {
@@ -38,9 +30,9 @@ func (s *Server) internalStream(srv any, in grpc.ServerStream, info *grpc.Stream
 // checkInternal answers Unavailable, like a failed handshake. A permanent refusal would stop the
 // stores and routers that still serve with their former certificates.
 func (s *Server) checkInternal(ctx context.Context, method string) error {
-	if !internalCalls[method] || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
+	if audiences[method] != forProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil
 	}
-	return status.Errorf(codes.Unavailable, "this call needs a node certificate (common name %s): "+
-		"issue one with miructl certs issue node, and restart the caller with it", tlsconfig.NodeName)
+	return s.refuse(principal{origin: s.originOf(ctx), method: method}, status.Errorf(codes.Unavailable, "this call needs a node certificate (common name %s): "+
+		"issue one with miructl certs issue node, and restart the caller with it", tlsconfig.NodeName))
 }

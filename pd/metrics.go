@@ -16,12 +16,12 @@ import (
 type metrics struct {
 	server *Server
 
-	terms, reports, formed, sealed prometheus.Counter
-	orders, reformed, operators    *prometheus.CounterVec
-	pass                           prometheus.Histogram
-	watchers                       prometheus.Gauge
+	terms, reports, formed, sealed, refused prometheus.Counter
+	orders, reformed, operators             *prometheus.CounterVec
+	pass                                    prometheus.Histogram
+	watchers                                prometheus.Gauge
 
-	leader, stores, shards, routers, findings, actions *prometheus.Desc
+	leader, stores, shards, routers, findings, actions, warnings *prometheus.Desc
 }
 
 func newMetrics(s *Server) *metrics {
@@ -37,6 +37,7 @@ func newMetrics(s *Server) *metrics {
 		reports: counter("reports_total", "Reports received from stores."),
 		formed:  counter("formed_shards_total", "Shards whose first generation was formed."),
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
+		refused: counter("access_refusals_total", "Calls refused for lack of credentials or rights."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
 			Help: "Shards recovered, by loss of acknowledged writes: none or possible.",
@@ -62,6 +63,7 @@ func newMetrics(s *Server) *metrics {
 		shards:   desc("shards", "Shards: all, with_leader, fully_replicated.", "which"),
 		routers:  desc("routers", "Attached routers."),
 		findings: desc("findings", "Issues that cluster health reports."),
+		warnings: desc("security_warnings", "Ways in which the cluster is open, as cluster health lists them; 0 with --insecure."),
 		actions:  desc("findings_action_required", "Issues that require action or report an outage."),
 	}
 	// A counter that does not start at 0 shows no increase for its first event.
@@ -75,7 +77,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, c := range m.counted() {
 		c.Describe(ch)
 	}
-	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.findings, m.actions} {
+	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.findings, m.actions, m.warnings} {
 		ch <- d
 	}
 }
@@ -100,6 +102,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.routers, len(status.Routers))
 	ch <- gauge(m.findings, len(status.Findings))
 	ch <- gauge(m.actions, actionRequired(status))
+	ch <- gauge(m.warnings, len(status.Warnings))
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}
@@ -107,7 +110,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 
 func (m *metrics) counted() []prometheus.Collector {
 	return []prometheus.Collector{
-		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.orders, m.operators, m.pass, m.watchers,
+		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.orders, m.operators, m.pass, m.watchers, m.refused,
 	}
 }
 

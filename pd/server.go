@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/pd/meta"
@@ -26,6 +27,9 @@ type Server struct {
 	config  Config
 	log     *slog.Logger
 	metrics *metrics
+
+	authenticator *access.Authenticator
+	audit         *access.Audit
 
 	listener  net.Listener
 	grpc      *grpc.Server
@@ -65,7 +69,10 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{config: c, log: c.Log.With("pd", c.Name)}
+	s := &Server{config: c, log: c.Log.With("pd", c.Name), authenticator: access.NewAuthenticator()}
+	if s.audit, err = access.OpenAudit(c.AuditLog, s.log); err != nil {
+		return nil, err
+	}
 	s.forward = &forwarder{server: s, credentials: toLeader}
 	s.metrics = newMetrics(s)
 	registry := prometheus.NewRegistry()
@@ -74,6 +81,10 @@ func New(c Config) (*Server, error) {
 	}
 	if s.listener, err = listen.TCP(c.Addr, "addr"); err != nil {
 		return nil, err
+	}
+	if err := s.checkProtectable(); err != nil && c.AdminPasswordFile != "" {
+		_ = s.listener.Close()
+		return nil, fmt.Errorf("--admin-password-file: %w", err)
 	}
 	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS})
 	if err != nil {

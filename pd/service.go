@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -38,8 +37,8 @@ type service struct {
 func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server {
 	g := grpc.NewServer(
 		grpc.Creds(creds),
-		grpc.ChainUnaryInterceptor(s.internalUnary, s.forward.unary, s.checkUnary),
-		grpc.ChainStreamInterceptor(s.internalStream, s.forward.stream, s.checkStream),
+		grpc.ChainUnaryInterceptor(s.internalUnary, s.forward.unary, s.checkUnary, s.authorizeUnary),
+		grpc.ChainStreamInterceptor(s.internalStream, s.forward.stream, s.checkStream, s.authorizeStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		// Streams whose other end vanished must not keep it listed.
@@ -50,6 +49,7 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	pdpb.RegisterPDServer(g, svc)
 	pdpb.RegisterDiscoveryServer(g, svc)
 	pdpb.RegisterPlacementServer(g, &admin{service: svc})
+	pdpb.RegisterAccessServer(g, &accessService{service: svc})
 	healthpb.RegisterHealthServer(g, health.NewServer())
 	reflection.Register(g)
 	return g
@@ -137,7 +137,9 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 		s.server.noteCertificates(ctx, req.GetCertificateIssues())
 		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID)}
 		t.withView(func(v *cluster.View) {
-			v.NoteForeignDrivers(client.CallerOf(ctx).Member, req.GetForeignDrivers(), time.Now())
+			if member := s.server.memberOf(ctx).Member; member != "" {
+				v.NoteForeignDrivers(member, req.GetForeignDrivers(), time.Now())
+			}
 			resp.Pds, resp.Routers = v.PDs(), v.Routers()
 		})
 		return resp, nil
@@ -153,20 +155,20 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	return resp, nil
 }
 
-// askLeader makes a call that only a leader answers, so that two drivers which
-// take each other for the leader do not ask in circles.
+// askLeader forwards Discover, but only once, so that two drivers which take each other for the
+// leader do not ask in circles.
 // It uses the forwarder's connection, which may take longer to open than one call.
-func (s *service) askLeader(ctx context.Context) (*pdpb.ClusterStatusResponse, error) {
+func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 	conn, err := s.server.forward.leader()
 	if err != nil {
 		return nil, err
 	}
-	if conn == nil {
+	if conn == nil || header(ctx, forwardedBy) != "" {
 		return nil, s.server.notLeader()
 	}
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, forwardedBy, s.server.config.Name), time.Second)
 	defer cancel()
-	return pdpb.NewPDClient(conn).ClusterStatus(ctx, &pdpb.ClusterStatusRequest{}, grpc.WaitForReady(true))
+	return pdpb.NewPDClient(conn).Discover(ctx, &pdpb.DiscoverRequest{}, grpc.WaitForReady(true))
 }
 
 // leading returns the term, or the answer of a driver that does not lead.

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 )
@@ -27,6 +28,8 @@ type term struct {
 	// registry serialises changes of store records, which the view must get in order. It is a
 	// channel and not a mutex because it is held while writing to etcd.
 	registry chan struct{}
+	// policy is the access policy in etcd. It changes under registry.
+	policy atomic.Pointer[access.Policy]
 	// work wakes the coordinator.
 	work chan struct{}
 	// timing is the view's timing, unless settings override it.
@@ -47,7 +50,11 @@ type term struct {
 // openTerm reads the records. The soft state starts empty, so instructions and formations rest
 // on reports of this term.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, won *meta.Term) (*term, error) {
-	c, err := won.EnsureCluster(ctx, s.config.settings())
+	c, err := s.ensureCluster(ctx, won)
+	if err != nil {
+		return nil, err
+	}
+	policy, err := won.ReadAccess(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +73,13 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, won *
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
 	t.warnOfOtherSettings(s.config)
+	t.policy.Store(access.Compile(policy))
+	if s.config.AdminPasswordFile != "" && !policy.Enabled {
+		t.log.Warn("ignoring --admin-password-file, which applies only at cluster creation; run miructl auth enable")
+	}
+	for _, w := range s.securityWarnings(t.policy.Load()) {
+		t.log.Warn(w.What, "remedy", w.Todo)
+	}
 	return t, nil
 }
 

@@ -20,6 +20,9 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 	}
 	t.metrics.watchers.Inc()
 	defer t.metrics.watchers.Dec()
+	feed := accessFeed{wanted: req.WithAccess, trusted: s.server.originOf(stream.Context()).Trusted}
+	confirm := time.NewTicker(confirmInterval)
+	defer confirm.Stop()
 
 	for seen, first := req.From, true; ; first = false {
 		changed := t.routes.listen()
@@ -32,12 +35,16 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 			update = &pdpb.RouteUpdate{Version: seen, Cluster: uint64(t.cluster.ID)}
 		}
 		if update != nil {
-			if err := stream.Send(update); err != nil {
-				return err
-			}
 			seen = update.Version
 		}
+		if update, err = feed.complete(t, update); update != nil {
+			err = stream.Send(update)
+		}
+		if err != nil {
+			return err
+		}
 		select {
+		case <-confirm.C:
 		case <-changed:
 			time.Sleep(minUpdateGap) // gathers changes; nothing waits for it
 		case <-stream.Context().Done():
@@ -62,6 +69,9 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
+	}
+	if t.policy.Load().Enabled() && ignoresUsers(first) {
+		return errOldRouter
 	}
 	var attached cluster.Attachment
 	t.withView(func(v *cluster.View) { attached = v.AttachRouter(first) })

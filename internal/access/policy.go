@@ -7,11 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// DefaultUser is the user of a password without a name, as in Redis.
-const DefaultUser = "default"
+const (
+	// DefaultUser is the user of a password without a name, as in Redis.
+	DefaultUser = "default"
+	// FirstAdministrator is the user with which a protected cluster starts.
+	FirstAdministrator = "admin"
+)
 
 // Errors of authentication. They do not reveal whether a user exists.
 var (
@@ -123,7 +128,7 @@ func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 // Certificate returns the identity of a verified client certificate: the user of its common name,
 // else one that lists a name of it. It is the zero Identity if cert is nil or belongs to no user.
 func (p *Policy) Certificate(cert *x509.Certificate) Identity {
-	if cert == nil {
+	if cert == nil || cert.Subject.CommonName == tlsconfig.NodeName {
 		return Identity{}
 	}
 	if name := cert.Subject.CommonName; p.users[name] != nil {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -25,7 +26,7 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
 
 // ErrNoAdministrator refuses a policy that could never be changed again.
 var ErrNoAdministrator = errors.New("the cluster would have no administrator: first give another enabled user the role admin, " +
-	"and a password, a certificate or a token that does not expire")
+	"and a password, a certificate name or a token that does not expire")
 
 // Validate returns why a record must not be stored, or nil.
 func Validate(record *pdpb.AccessPolicy) error {
@@ -66,12 +67,15 @@ func validateUser(u *pdpb.User, roles names) error {
 	if len(u.Passwords) > maxPasswords || max(len(u.Tokens), len(u.Certificates), len(u.Roles)) > maxItems {
 		return fmt.Errorf("a user has at most %d passwords, and %d tokens, certificates and roles each", maxPasswords, maxItems)
 	}
+	if u.Name == tlsconfig.NodeName {
+		return errors.New("the name is reserved for the cluster's own processes")
+	}
 	if u.Anonymous && u.Name != DefaultUser {
 		return fmt.Errorf("only the user %q can be used without credentials", DefaultUser)
 	}
 	for _, r := range u.Roles {
 		if !roles[r] {
-			return fmt.Errorf("role %.64q does not exist: see miructl role list", r)
+			return fmt.Errorf("role %.64q does not exist: see miructl role ls", r)
 		}
 	}
 	return validateGrants(u.Grants)

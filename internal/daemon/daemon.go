@@ -47,6 +47,8 @@ type Daemon struct {
 type Common struct {
 	Log *slog.Logger
 	TLS tlsconfig.Files
+	// Insecure silences the warnings about an open cluster.
+	Insecure bool
 	// MetricsReach says from where metrics and profiles can be read.
 	MetricsReach telemetry.Reach
 }
@@ -113,6 +115,7 @@ func (d Daemon) version() string {
 
 func (o *options) flags(f *pflag.FlagSet) {
 	o.tlsFlags(f)
+	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
@@ -157,6 +160,9 @@ func (o *options) run(cmd *cobra.Command, d Daemon) error {
 	runner, err := d.Start(o.common)
 	if err != nil {
 		return err
+	}
+	if !o.common.TLS.Enabled() && !o.common.Insecure {
+		log.Warn("serving without TLS; see docs/security.md, or accept this with --insecure")
 	}
 	if o.pidFile != "" {
 		if err := os.WriteFile(o.pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {

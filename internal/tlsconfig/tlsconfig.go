@@ -99,6 +99,19 @@ func (f Files) Client() (credentials.TransportCredentials, error) {
 	return clientCredentials{credentials.NewTLS(nil), r, f.verifyRole}, nil
 }
 
+// ClientConfig is Client for a short-lived client of Redis or HTTP. It reads the files once, and
+// returns nil if nothing is to be encrypted.
+func (f Files) ClientConfig() (*tls.Config, error) {
+	if !f.Enabled() {
+		return nil, nil
+	}
+	c, err := f.load()
+	if err != nil {
+		return nil, err
+	}
+	return c.clientConfig(f.verifyRole), nil
+}
+
 // clientCredentials builds a tls.Config for each connection, because RootCAs has no callback.
 type clientCredentials struct {
 	credentials.TransportCredentials
@@ -110,11 +123,14 @@ type clientCredentials struct {
 func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
 
 func (c clientCredentials) ClientHandshake(ctx context.Context, server string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	latest := c.files.latest()
-	return credentials.NewTLS(&tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: latest.roots, VerifyConnection: c.verify,
+	return credentials.NewTLS(c.files.latest().clientConfig(c.verify)).ClientHandshake(ctx, server, raw)
+}
+
+func (c *contents) clientConfig(verify func(tls.ConnectionState) error) *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: c.roots, VerifyConnection: verify,
 		// The field Certificates would withhold one that the server does not trust, and the client
 		// would silently become anonymous.
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &latest.pair, nil },
-	}).ClientHandshake(ctx, server, raw)
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.pair, nil },
+	}
 }

@@ -74,15 +74,3 @@ func callAccess[Req, Resp any](ctx context.Context, c *Client, what string,
 	})
 	return resp, err
 }
-
-// authorization implements credentials.PerRPCCredentials.
-type authorization string
-
-func (a authorization) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	if a == "" {
-		return nil, nil
-	}
-	return map[string]string{"authorization": string(a)}, nil
-}
-
-func (authorization) RequireTransportSecurity() bool { return false }

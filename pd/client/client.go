@@ -24,8 +24,8 @@ import (
 type Options struct {
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
-	// Authorization identifies the user of a tool: see access.Credentials.Header.
-	Authorization string
+	// User and Secret, a password or a token, identify the user of a tool.
+	User, Secret string
 	// Member names the store or router that owns the client, such as "store at
 	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
 	// trying while it finds only drivers of another cluster; a tool gets an error.
@@ -165,7 +165,7 @@ func (c *Client) awaitConn(ctx context.Context, conn *grpc.ClientConn) error {
 func (c *Client) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(c.options.Credentials),
-		grpc.WithPerRPCCredentials(authorization(c.options.Authorization)),
+		dial.Authorization(c.options.User, c.options.Secret, ""),
 		dial.Reconnect(firstPause, c.options.MaxBackoff),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:    10 * time.Second, // grpc raises anything shorter to this

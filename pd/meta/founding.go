@@ -12,7 +12,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/invariant"
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -31,8 +30,8 @@ type Founding struct {
 }
 
 // EnsureCluster returns the cluster and makes it with these settings if there
-// is none. It refuses records that a newer release wrote.
-func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings) (Cluster, error) {
+// is none. It refuses records that a newer release wrote. If first is nil, a new cluster is open.
+func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings, first FirstAccess) (Cluster, error) {
 	if _, err := t.Level(ctx); err != nil {
 		return Cluster{}, err
 	}
@@ -44,10 +43,11 @@ func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings) 
 	if err != nil {
 		return Cluster{}, err
 	}
-	_, err = t.commit(ctx, []clientv3.Cmp{absent(clusterKey)}, []clientv3.Op{
-		clientv3.OpPut(clusterKey, record),
-		clientv3.OpPut(formatKey, encodeNumber(uint64(level.First))), // until the first stores are known (L14)
-	})
+	writes, err := first.writes()
+	if err != nil {
+		return Cluster{}, err
+	}
+	_, err = t.commit(ctx, []clientv3.Cmp{absent(clusterKey)}, append(writes, clientv3.OpPut(clusterKey, record)))
 	return c, err
 }
 

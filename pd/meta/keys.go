@@ -33,6 +33,8 @@ const (
 	steeringKey = root + "steering"
 	// settings that releases of level 1 do not have
 	laterSettingsKey = root + "settings"
+	// users, roles and quotas
+	accessKey = root + "access"
 	// directory id -> store id
 	directoryPrefix = root + "directories/"
 	// The election's keys, one per candidate, under the candidate's lease.

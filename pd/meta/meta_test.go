@@ -159,7 +159,7 @@ func TestADeposedLeaderWritesNothing(t *testing.T) {
 	for what, write := range map[string]func() error{
 		"register": func() error { _, err := old.Admit(t.Context(), testCluster, request("y", 1, 1)); return err },
 		"restart":  func() error { _, err := old.Admit(t.Context(), testCluster, request("x", 2, 1)); return err },
-		"cluster":  func() error { _, err := old.EnsureCluster(t.Context(), settings(4)); return err },
+		"cluster":  func() error { _, err := old.EnsureCluster(t.Context(), settings(4), nil); return err },
 		"founding": func() error { _, err := old.Found(t.Context(), settings(4), []ident.StoreID{1}); return err },
 	} {
 		if err := write(); !errors.Is(err, ErrDeposed) {
@@ -310,18 +310,18 @@ func TestAShardIsFormedOnce(t *testing.T) {
 func TestTheClusterIsCreatedOnce(t *testing.T) {
 	etcd := member.Client(t)
 	term := newTerm(t, etcd, "a")
-	made, err := term.EnsureCluster(t.Context(), settings(16))
+	made, err := term.EnsureCluster(t.Context(), settings(16), nil)
 	if err != nil || made.ID == 0 {
 		t.Fatalf("made %v: %v", made, err)
 	}
-	found, err := term.EnsureCluster(t.Context(), settings(99))
+	found, err := term.EnsureCluster(t.Context(), settings(99), nil)
 	if err != nil || found.ID != made.ID || found.Settings.Shards != 16 {
 		t.Errorf("made %v, then found %v: %v", made, found, err)
 	}
 	if _, err := etcd.Put(t.Context(), formatKey, "99"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := term.EnsureCluster(t.Context(), settings(16)); err == nil || !strings.Contains(err.Error(), "at level 99") {
+	if _, err := term.EnsureCluster(t.Context(), settings(16), nil); err == nil || !strings.Contains(err.Error(), "at level 99") {
 		t.Errorf("records of a newer format were accepted: %v", err)
 	}
 }

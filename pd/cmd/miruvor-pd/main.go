@@ -28,6 +28,7 @@ func main() {
 		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
+			c.Insecure = common.Insecure
 			return pd.New(c)
 		},
 	})
@@ -49,6 +50,8 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.WALSync, "wal-sync", "interval", "`when` applied state is synced to disk: always (before clients see it), interval or never")
 	f.DurationVar(&c.WALSyncInterval, "wal-sync-interval", 200*time.Millisecond, "`time` between syncs of --wal-sync=interval")
 	f.BoolVar(&c.ReadsLease, "reads-lease", false, "leaders serve reads under leases, without a quorum check: faster, but assumes bounded clock drift")
+	f.StringVar(&c.AdminPasswordFile, "admin-password-file", "", "a new cluster requires authentication, and its user admin has the password in this `file`; a missing file gets a random one")
+	f.StringVar(&c.AuditLog, "audit-log", "", "append administrative actions and refusals to this `file` (default: the log)")
 	f.IntVar(&c.InitialStores, "initial-stores", 3, "`stores` that must run before the initial shards are created")
 	f.IntVar(&c.Shards, "shards", 16, "`number` of initial shards")
 }

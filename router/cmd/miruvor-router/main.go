@@ -23,6 +23,7 @@ func main() {
 		},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
+			c.Insecure = common.Insecure
 			return router.New(c)
 		},
 	})
@@ -44,7 +45,6 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
 	f.StringSliceVar(&c.PD, "pd", []string{"127.0.0.1:7510"}, "comma-separated `addresses` of the placement drivers")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append refusals and administrative actions to this `file` instead of the log")
-	f.BoolVar(&c.Insecure, "insecure", false, "do not warn while the cluster has no authentication")
 	f.DurationVar(&c.DefaultTimeout, "default-timeout", 10*time.Second, "`timeout` for requests without a deadline")
 	f.IntVar(&c.MaxInflight, "max-inflight", 16384, "maximum `requests` in flight; more are answered BUSY")
 	f.Int64Var(&c.MaxInflightBytes, "max-inflight-bytes", 256<<20, "maximum `bytes` of requests in flight; more are answered BUSY")

@@ -105,7 +105,7 @@ func (p plan) node(c Config, name, file, binary string, addrs []string, args ...
 		spec: proc.Spec{
 			Name: name,
 			Path: filepath.Join(c.BinDir, binary),
-			Args: append(args, fmt.Sprintf("--cores=%d", share(runtime.GOMAXPROCS(0), c.Stores+2)), mark),
+			Args: append(args, "--insecure", fmt.Sprintf("--cores=%d", share(runtime.GOMAXPROCS(0), c.Stores+2)), mark),
 			Mark: mark,
 			Log:  filepath.Join(p.logDir(), file+".log"),
 		},

@@ -1,0 +1,161 @@
+package pd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// maxNonces is how many changes may pass between a change and its retry. A later retry is a conflict.
+const maxNonces = 64
+
+// accessService serves the Access API.
+type accessService struct {
+	pdpb.UnimplementedAccessServer
+	service *service
+}
+
+// GetAccess implements pdpb.AccessServer.
+func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdpb.GetAccessResponse, error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record())}, nil
+}
+
+// WhoAmI implements pdpb.AccessServer.
+func (a *accessService) WhoAmI(ctx context.Context, _ *pdpb.WhoAmIRequest) (*pdpb.WhoAmIResponse, error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	resp := &pdpb.WhoAmIResponse{Enabled: t.policy.Load().Enabled()}
+	if p := principalOf(ctx); p.owner {
+		resp.User = &pdpb.User{Name: p.identity.User}
+	} else if p.user != nil {
+		resp.User = access.Redact(&pdpb.AccessPolicy{Users: []*pdpb.User{p.user.Record()}}).Users[0]
+		resp.User.Grants = p.user.Grants()
+	}
+	return resp, nil
+}
+
+// SetAccess implements pdpb.AccessServer.
+func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessRequest) (*pdpb.SetAccessResponse, error) {
+	resp := &pdpb.SetAccessResponse{}
+	return resp, a.change(ctx, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
+		stored, next := current.Record(), req.Policy
+		resp.Revision = stored.Revision
+		switch {
+		case next == nil:
+			return nil, meta.Refuse("the request has no policy: send the result of GetAccess with your changes")
+		case req.Nonce != 0 && slices.Contains(stored.Nonces, req.Nonce):
+			return nil, nil
+		case next.Revision != stored.Revision:
+			resp.Conflict = true
+			return nil, nil
+		}
+		if err := access.Unredact(next, stored); err != nil {
+			return nil, meta.Refuse("%v", err)
+		}
+		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
+		resp.Revision++
+		return next, nil
+	})
+}
+
+// SetPassword implements pdpb.AccessServer. A token cannot set a password, which would outlive it.
+func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRequest) (*pdpb.SetPasswordResponse, error) {
+	p := principalOf(ctx)
+	if p.identity.Method != access.ByPassword {
+		return nil, a.service.server.refuse(p, status.Error(codes.PermissionDenied, "to change your own password, authenticate with the current one"))
+	}
+	return &pdpb.SetPasswordResponse{}, a.change(ctx, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
+		if req.Password == nil {
+			return nil, meta.Refuse("the request has no password")
+		}
+		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
+			return nil, meta.Refuse("%v", err)
+		}
+		next := proto.CloneOf(current.Record())
+		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
+		return next, nil
+	})
+}
+
+// change stores the record that edit returns, unless it is nil, and writes the audit log.
+func (a *accessService) change(ctx context.Context, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) error {
+	t, err := a.service.leading()
+	if err != nil {
+		return err
+	}
+	release, err := t.holdRegistry(ctx)
+	if err != nil {
+		return a.service.answer(t, err)
+	}
+	defer release()
+	s, current := a.service.server, t.policy.Load()
+	next, err := edit(current)
+	if next != nil {
+		next.Revision = current.Record().Revision + 1
+		err = s.storeAccess(t, next)
+	}
+	if errors.As(err, new(meta.Refusal)) {
+		s.record(principalOf(ctx), "", err)
+	} else if next != nil {
+		for _, line := range access.Changes(current.Record(), next) {
+			s.record(principalOf(ctx), line, err)
+		}
+	}
+	if err != nil {
+		return a.service.answer(t, err)
+	}
+	return nil
+}
+
+func (s *Server) storeAccess(t *term, next *pdpb.AccessPolicy) error {
+	if err := s.checkAccess(t, next); err != nil {
+		return meta.Refuse("%v", err)
+	}
+	if err := t.won.WriteAccess(t.ctx, next); err != nil {
+		if !errors.As(err, new(meta.Refusal)) {
+			t.end(err) // only the next term can know which policy is stored
+		}
+		return err
+	}
+	t.policy.Store(access.Compile(next))
+	t.routes.notify()
+	return nil
+}
+
+func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
+	var at level.Level
+	var routers []*pdpb.RouterReport
+	t.withView(func(v *cluster.View) { at, routers = v.Level(), v.Routers() })
+	if at < meta.AccessLevel {
+		return fmt.Errorf("users, roles and quotas need feature level %d, and the cluster is at level %d: see miructl cluster level", meta.AccessLevel, at)
+	}
+	if next.Enabled && !t.policy.Load().Enabled() {
+		if err := s.checkProtectable(); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(routers, ignoresUsers); i >= 0 {
+			return fmt.Errorf("router %s is too old to check users: upgrade or stop it", routers[i].GrpcAddr)
+		}
+	}
+	return access.Validate(next)
+}
+
+func ignoresUsers(r *pdpb.RouterReport) bool { return level.Of(r.NewestLevel) < meta.AccessLevel }

@@ -1,0 +1,45 @@
+package pd
+
+import (
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// confirmInterval is how often a router hears that its policy is current.
+const confirmInterval = time.Second
+
+var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
+
+// accessFeed adds the access policy to one stream of routes.
+type accessFeed struct {
+	wanted  bool // the watcher enforces the policy
+	trusted bool // it may read hashes
+	sent    *access.Policy
+}
+
+// complete returns the update to send, or nil. It fails for a watcher that would serve a
+// protected cluster openly.
+func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpdate, error) {
+	policy := t.policy.Load()
+	switch {
+	case policy.Enabled() && !f.wanted:
+		return nil, errOldRouter
+	case !f.wanted:
+		return update, nil
+	case update == nil:
+		update = &pdpb.RouteUpdate{Cluster: uint64(t.cluster.ID), AccessOnly: true}
+	}
+	if policy != f.sent {
+		f.sent, update.Access = policy, policy.Record()
+		if !f.trusted {
+			// Without users, such a router refuses all requests once authentication is enabled.
+			update.Access = &pdpb.AccessPolicy{Revision: update.Access.Revision, Enabled: policy.Enabled(), Quota: update.Access.Quota}
+		}
+	}
+	return update, nil
+}

@@ -1,0 +1,117 @@
+package pd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func setEnabled(enabled bool) func(*pdpb.AccessPolicy) error {
+	return func(p *pdpb.AccessPolicy) error {
+		p.Enabled = enabled
+		return nil
+	}
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want %q", err, text)
+	}
+}
+
+// Transaction 1 is the candidacy, 2 creates the cluster, and one of the next stores the user.
+func TestTheFirstPasswordAndAChangeSurviveALostWrite(t *testing.T) {
+	for n := 2; n <= 5; n++ {
+		for _, takesEffect := range []bool{false, true} {
+			t.Run(fmt.Sprint(n, takesEffect), func(t *testing.T) {
+				etcd, file := member.Client(t), filepath.Join(t.TempDir(), "new", "password")
+				doom(etcd, n, takesEffect).once = true
+				p := startOn(t, etcd, Config{AdminPasswordFile: file, iterations: 1})
+				_, err := open(t, p.Addr()).ListStores(patient(t))
+				wantError(t, err, "authentication required")
+				if info, err := os.Stat(file); err != nil || info.Mode() != 0o600 {
+					t.Fatalf("the password file: %v, %v", info, err)
+				}
+				password, _ := access.ReadSecretFile(file)
+				editAccess(t, openAs(t, p.Addr(), tlsconfig.Files{}, "admin", password), addUser("ann"))
+				if _, err := openAs(t, p.Addr(), tlsconfig.Files{}, "ann", "ann-secret").WhoAmI(patient(t)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	}
+}
+
+func TestConcurrentChangesReachRoutersAndTheNextLeader(t *testing.T) {
+	leader, follower, _ := pair(t, protected(t))
+	var enforced atomic.Pointer[pdpb.AccessPolicy]
+	go open(t, leader.Addr()).WatchRoutesAndAccess(t.Context(), func(*pdpb.RouteUpdate) {}, func(p *pdpb.AccessPolicy) {
+		if p != nil {
+			enforced.Store(p)
+		}
+	})
+	admin := openAs(t, follower.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
+	var edits sync.WaitGroup
+	for i := range 8 {
+		edits.Go(func() { editAccess(t, admin, addUser(fmt.Sprint("user", i))) })
+	}
+	edits.Wait()
+	waittest.Until(t, "the router has all users", func() bool { return len(enforced.Load().GetUsers()) == 9 })
+	if err := access.Validate(enforced.Load()); err != nil {
+		t.Error(err)
+	}
+	leader.stop(t)
+	stored, err := admin.GetAccess(patient(t))
+	if err != nil || len(stored.Users) != 9 || stored.Users[0].Passwords[0].Hash != nil {
+		t.Errorf("the next leader shows %v, %v", stored, err)
+	}
+}
+
+func TestAnOlderRouterCannotServeAProtectedCluster(t *testing.T) {
+	p := startOn(t, member.Client(t), protected(t))
+	admin := openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
+	editAccess(t, admin, setEnabled(false))
+	ctx, detach := context.WithCancel(t.Context())
+	defer detach()
+	attached, _ := stub(t, p.Addr()).AttachRouter(ctx)
+	attached.Send(&pdpb.RouterReport{GrpcAddr: "127.0.0.1:1"})
+	attached.Recv()
+	routes, _ := stub(t, p.Addr()).WatchRoutes(patient(t), &pdpb.WatchRoutesRequest{})
+	routes.Recv()
+
+	_, err := admin.EditAccess(patient(t), setEnabled(true))
+	wantError(t, err, "too old")
+	detach()
+	waittest.UntilNil(t, "authentication is enabled", func() error {
+		_, err := admin.EditAccess(t.Context(), setEnabled(true))
+		return err
+	})
+	for err = nil; err == nil; {
+		_, err = routes.Recv()
+	}
+	wantError(t, err, "too old")
+}
+
+func TestAnOpenClusterWarnsAndStoresNoUsersBelowTheirLevel(t *testing.T) {
+	for insecure, warnings := range map[bool]int{false: 2, true: 0} {
+		t.Run(fmt.Sprint(insecure), func(t *testing.T) {
+			p := startOn(t, member.Client(t), Config{Insecure: insecure})
+			_, err := open(t, p.Addr()).EditAccess(patient(t), addUser("ann"))
+			wantError(t, err, "need feature level 3")
+			if _, page := get(t, "http://"+p.MetricsAddr()+"/metrics"); !strings.Contains(page, fmt.Sprint("\nmiruvor_pd_security_warnings ", warnings)) {
+				t.Errorf("the metrics do not show %d warnings", warnings)
+			}
+		})
+	}
+}

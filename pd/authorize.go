@@ -1,0 +1,193 @@
+package pd
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"path"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	oldreflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// audience is who may make a call while authentication is enabled.
+type audience int
+
+const (
+	forAdministrators audience = iota
+	forMonitors
+	forUsers
+	forProcesses // stores and routers
+	forAll
+)
+
+// audiences lists the exceptions: any other call, also a future one, is for administrators.
+var audiences = map[string]audience{
+	pdpb.PD_Discover_FullMethodName:        forAll,
+	pdpb.Discovery_Discover_FullMethodName: forAll,
+	healthpb.Health_Check_FullMethodName:   forAll,
+	healthpb.Health_Watch_FullMethodName:   forAll,
+	healthpb.Health_List_FullMethodName:    forAll,
+
+	reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName:    forAll,
+	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: forAll,
+
+	pdpb.PD_Register_FullMethodName:     forProcesses,
+	pdpb.PD_Heartbeat_FullMethodName:    forProcesses,
+	pdpb.PD_WatchRoutes_FullMethodName:  forProcesses,
+	pdpb.PD_AttachRouter_FullMethodName: forProcesses,
+
+	pdpb.Access_WhoAmI_FullMethodName:      forUsers,
+	pdpb.Access_SetPassword_FullMethodName: forUsers,
+
+	pdpb.PD_ClusterStatus_FullMethodName:         forMonitors,
+	pdpb.PD_ListStores_FullMethodName:            forMonitors,
+	pdpb.PD_ListShards_FullMethodName:            forMonitors,
+	pdpb.Placement_PlanBalance_FullMethodName:    forMonitors,
+	pdpb.Placement_ListOperators_FullMethodName:  forMonitors,
+	pdpb.Placement_ListSchedulers_FullMethodName: forMonitors,
+	pdpb.Placement_Why_FullMethodName:            forMonitors,
+	pdpb.Placement_GetConfig_FullMethodName:      forMonitors,
+}
+
+// principal is the authenticated sender of a call.
+type principal struct {
+	origin
+	method   string
+	identity access.Identity
+	user     *access.User // nil for the owner, and for unknown senders in an open cluster
+	// owner: the sender acts as the cluster itself, with all rights. It could also edit etcd.
+	owner bool
+}
+
+type principalKey struct{}
+
+func principalOf(ctx context.Context) principal {
+	p, _ := ctx.Value(principalKey{}).(principal)
+	return p
+}
+
+// authorizeUnary runs after forwarding, because only the leader knows the policy.
+func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	p, err := s.authorize(ctx, info.FullMethod)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
+	// Requests of the Access service hold hashes. It records its changes itself.
+	if _, secret := info.Server.(*accessService); !secret && audiences[info.FullMethod] == forAdministrators {
+		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)
+	}
+	return resp, err
+}
+
+func (s *Server) authorizeStream(srv any, in grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	if _, err := s.authorize(in.Context(), info.FullMethod); err != nil {
+		return err
+	}
+	return handle(srv, in)
+}
+
+func (s *Server) authorize(ctx context.Context, method string) (principal, error) {
+	wanted := audiences[method]
+	if wanted == forAll {
+		return principal{}, nil
+	}
+	t := s.leading()
+	if t == nil {
+		return principal{}, s.notLeader()
+	}
+	policy, p := t.policy.Load(), principal{origin: s.originOf(ctx), method: method}
+	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
+	switch {
+	case wanted == forProcesses && policy.Enabled() && !p.Trusted:
+		return p, s.refuse(p, errUntrusted)
+	case wanted == forProcesses, wanted == forMonitors && isProcess:
+		return p, nil
+	}
+	switch err := s.authenticate(ctx, policy, &p); {
+	case !policy.Enabled(), p.owner:
+		return p, nil
+	case errors.Is(err, access.ErrBusy):
+		return p, s.refuse(p, status.Error(codes.ResourceExhausted, err.Error()))
+	case err != nil:
+		return p, s.refuse(p, status.Error(codes.Unauthenticated, err.Error()))
+	case wanted == forAdministrators && !p.user.Administers():
+		return p, s.refuse(p, p.lacks(access.RoleAdmin))
+	case wanted == forMonitors && !p.user.Monitors():
+		return p, s.refuse(p, p.lacks(access.RoleMonitor))
+	}
+	return p, nil
+}
+
+// errUntrusted is not final, so that a driver with wrong flags does not stop the stores.
+var errUntrusted = status.Error(codes.Unavailable, "this cluster has users, and the caller is not known to be one of its processes: "+needsRoles)
+
+func (p principal) lacks(role string) error {
+	return status.Errorf(codes.PermissionDenied, "user %s may not call %s: it needs the role %s", p.user.Name(), path.Base(p.method), role)
+}
+
+// authenticate completes p. A password or token takes precedence over a certificate.
+func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *principal) (err error) {
+	switch authorization := header(ctx, authorizationKey); {
+	case p.User == tlsconfig.NodeName, p.Node && p.User == "" && authorization == "":
+		p.owner, p.identity.User = true, tlsconfig.NodeName
+		return nil
+	case p.User != "": // a router's word counts like a certificate
+		p.identity = access.Identity{User: p.User, Method: access.ByCertificate}
+	case authorization != "":
+		c, err := access.ParseHeader(authorization)
+		if err != nil {
+			return err
+		}
+		if p.identity, err = s.authenticator.Authenticate(ctx, policy, c, time.Now()); err != nil {
+			if policy.Enabled() && policy.User(c.User) != nil {
+				p.identity.User = c.User // for the audit log
+			}
+			return err
+		}
+	case p.Certificate != nil:
+		cert, err := x509.ParseCertificate(p.Certificate)
+		if err != nil {
+			return err
+		}
+		p.identity = policy.Certificate(cert)
+	}
+	p.user, err = policy.Resolve(p.identity, time.Now())
+	return err
+}
+
+// refuse records a refusal and returns it.
+func (s *Server) refuse(p principal, err error) error {
+	s.metrics.refused.Inc()
+	s.audit.Record(p.event(access.Refused, "", err))
+	return err
+}
+
+// record writes an administrative action to the audit log.
+func (s *Server) record(p principal, target string, err error) {
+	outcome := access.Done
+	if err != nil {
+		outcome = access.Failed
+	}
+	s.audit.Record(p.event(outcome, target, err))
+}
+
+func (p principal) event(outcome, target string, err error) access.Event {
+	return access.Event{
+		User: p.identity.User, Remote: p.Remote, Listener: "admin", Action: path.Base(p.method),
+		Target: target, Outcome: outcome, Cause: status.Convert(err).Message(),
+	}
+}

@@ -1,0 +1,174 @@
+package pd
+
+import (
+	"context"
+	"net"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// protected configures a cluster whose administrator has the password "admin-secret", in a
+// read-only file as Kubernetes mounts it.
+func protected(t *testing.T) Config {
+	dir := t.TempDir()
+	os.WriteFile(filepath.Join(dir, "..data"), []byte("admin-secret"), 0o440)
+	os.Symlink("..data", filepath.Join(dir, "password"))
+	return Config{AdminPasswordFile: filepath.Join(dir, "password"), AuditLog: filepath.Join(dir, "audit"), iterations: 1}
+}
+
+func openAs(t *testing.T, addr string, files tlsconfig.Files, user, secret string) *client.Client {
+	creds, err := files.Client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, _ := client.Open([]string{addr}, client.Options{Credentials: creds, User: user, Secret: secret})
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func addUser(name string, roles ...string) func(*pdpb.AccessPolicy) error {
+	return func(p *pdpb.AccessPolicy) error {
+		secret, err := access.HashPassword(name+"-secret", 1)
+		p.Users = append(p.Users, &pdpb.User{Name: name, Roles: roles, Passwords: []*pdpb.Secret{secret}})
+		return err
+	}
+}
+
+func editAccess(t *testing.T, c *client.Client, edit func(*pdpb.AccessPolicy) error) {
+	t.Helper()
+	if _, err := c.EditAccess(patient(t), edit); err != nil {
+		t.Error(err)
+	}
+}
+
+// patient outlasts the client's default timeout on a busy machine.
+func patient(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// admitted sends an empty request, and reports whether it reached its handler.
+func admitted(ctx context.Context, conn *grpc.ClientConn, method string) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	question, answer, _ := messages(method)
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+	if err == nil {
+		stream.SendMsg(question())
+		err = stream.RecvMsg(answer())
+	}
+	s := status.Convert(err)
+	return s.Code() != codes.Unauthenticated && s.Code() != codes.PermissionDenied && !strings.Contains(s.Message(), "node certificate")
+}
+
+func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
+	ca, config := tlstest.NewAuthority(t), protected(t)
+	node, none := ca.Node(t), ca.Anonymous()
+	config.TLS = node
+	config.TLS.RequireRole, config.TLS.ClientCertOptional = true, true
+	leader, follower, _ := pair(t, config)
+	admin := openAs(t, leader.Addr(), none, "admin", "admin-secret")
+	editAccess(t, admin, addUser("ann"))
+	editAccess(t, admin, addUser("ops", access.RoleMonitor))
+
+	const (
+		internal = " Register Heartbeat WatchRoutes AttachRouter"
+		view     = " WhoAmI ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
+	)
+	basic := func(user, password string) []string {
+		return []string{authorizationKey, dial.Header(user, password, "")}
+	}
+	refusals := 0
+	for name, c := range map[string]struct {
+		files        tlsconfig.Files
+		headers      []string
+		only, allBut string
+	}{
+		"no credentials":            {files: none},
+		"wrong password":            {files: node, headers: basic("admin", "ann-secret"), only: internal},
+		"unknown certificate":       {files: ca.Client(t, "bob")},
+		"user":                      {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI SetPassword"},
+		"monitor's certificate":     {files: ca.Client(t, "ops"), only: view},
+		"administrator":             {files: none, headers: basic("admin", "admin-secret"), allBut: internal},
+		"node":                      {files: node, allBut: "SetPassword"},
+		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI" + internal},
+		"router for no user":        {files: node, headers: []string{client.UserKey, ""}, only: internal},
+		"client that names a user":  {files: none, headers: []string{client.UserKey, tlsconfig.NodeName}},
+		"client that has an origin": {files: none, headers: []string{forwardedBy, "c", originKey, `{"node":true,"trusted":true}`}},
+		"older follower":            {files: node, headers: []string{forwardedBy, "c"}},
+	} {
+		ctx := metadata.AppendToOutgoingContext(t.Context(), c.headers...)
+		for _, driver := range []*process{leader, follower} {
+			if driver == follower && slices.Contains(c.headers, forwardedBy) {
+				continue // gets a leader hint
+			}
+			creds, _ := c.files.Client()
+			conn, _ := grpc.NewClient(driver.Addr(), grpc.WithTransportCredentials(creds))
+			for _, method := range ownMethods(leader) {
+				listed := slices.Contains(strings.Fields(c.only+c.allBut), path.Base(method))
+				want := path.Base(method) == "Discover" || listed == (c.allBut == "")
+				if admitted(ctx, conn, method) != want {
+					t.Errorf("%s at %s: %s is admitted: %v", name, driver.config.Name, method, !want)
+				}
+				if !want {
+					refusals++
+				}
+			}
+			conn.Close()
+		}
+	}
+	text, _ := os.ReadFile(config.AuditLog)
+	audit := string(text)
+	if got := strings.Count(audit, `"outcome":"refused"`); got != refusals {
+		t.Errorf("%d audit lines for %d refusals", got, refusals)
+	}
+	if strings.Contains(audit, "-secret") || !strings.Contains(audit, "add user ann") || !strings.Contains(audit, `"action":"RaiseLevel","outcome":"done"`) {
+		t.Errorf("the audit log has a password, or lacks an action:\n%s", audit)
+	}
+}
+
+func ownMethods(p *process) (methods []string) {
+	for service, info := range p.grpc.GetServiceInfo() {
+		for _, m := range info.Methods {
+			if !strings.HasPrefix(service, "grpc.") {
+				methods = append(methods, "/"+service+"/"+m.Name)
+			}
+		}
+	}
+	return methods
+}
+
+func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
+	for _, c := range []struct {
+		ip             string
+		insecure, want bool
+	}{{"127.0.0.1", false, true}, {"192.0.2.1", false, false}, {"192.0.2.1", true, true}} {
+		s := &Server{config: Config{Insecure: c.insecure}}
+		o := s.originOf(peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.ip)}}))
+		var current term
+		current.policy.Store(access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann"}}}))
+		update, _ := (&accessFeed{wanted: true, trusted: o.Trusted}).complete(&current, nil)
+		if got := len(update.Access.Users) > 0; got != c.want {
+			t.Errorf("%+v: gets the users: %v", c, got)
+		}
+	}
+}

@@ -1,0 +1,82 @@
+package pd
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const needsRoles = "run all processes with node certificates and --tls-require-role, " +
+	"or the placement drivers with --insecure if a firewall guards their ports and those of the stores (docs/security.md)"
+
+// checkProtectable fails if the driver could not tell routers, which need the hashes, from clients.
+func (s *Server) checkProtectable() error {
+	if s.config.TLS.RequireRole || s.config.Insecure || isLoopback(s.listener.Addr()) {
+		return nil
+	}
+	return errors.New("clients could bypass users by connecting to stores, placement drivers or etcd: " + needsRoles)
+}
+
+// ensureCluster returns the cluster. It creates a new one with its first administrator.
+func (s *Server) ensureCluster(ctx context.Context, won *meta.Term) (meta.Cluster, error) {
+	path := s.config.AdminPasswordFile
+	if path == "" {
+		return won.EnsureCluster(ctx, s.config.settings(), nil)
+	}
+	created := false
+	c, err := won.EnsureCluster(ctx, s.config.settings(), func() (*pdpb.AccessPolicy, error) {
+		created = true
+		password, err := firstPassword(path)
+		if err != nil {
+			return nil, fmt.Errorf("--admin-password-file: %w", err)
+		}
+		secret, err := access.HashPassword(password, cmp.Or(s.config.iterations, access.Iterations))
+		admin := &pdpb.User{Name: access.FirstAdministrator, Roles: []string{access.RoleAdmin}, Passwords: []*pdpb.Secret{secret}}
+		return &pdpb.AccessPolicy{Revision: 1, Enabled: true, Users: []*pdpb.User{admin}}, err
+	})
+	if created && err == nil {
+		s.log.Info("created the first administrator", "user", access.FirstAdministrator, "password_file", path)
+		s.audit.Record(access.Event{Listener: "admin", Action: "CreateCluster", Target: "add user " + access.FirstAdministrator, Outcome: access.Done})
+	}
+	return c, err
+}
+
+// firstPassword reads the file, or creates it. The file is durable before etcd has the hash, so
+// no crash leaves a cluster with an unknown password.
+func firstPassword(path string) (string, error) {
+	password, err := access.ReadSecretFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		password = rand.Text()
+		err = access.CreateSecretFile(path, password)
+	}
+	return password, err
+}
+
+// securityWarnings lists what leaves the cluster open, for the log, cluster health and metrics.
+func (s *Server) securityWarnings(policy *access.Policy) (warnings []*pdpb.Finding) {
+	if s.config.Insecure {
+		return nil
+	}
+	warn := func(what, todo string) {
+		warnings = append(warnings, &pdpb.Finding{What: what, Todo: todo + ", or accept this with miruvor-pd --insecure"})
+	}
+	if !policy.Enabled() {
+		warn("the cluster is open: every client may read, write and administer everything", "run miructl auth enable (docs/security.md)")
+	} else if _, err := policy.Resolve(access.Identity{}, time.Now()); err == nil {
+		warn("clients without credentials act as the user default", "run miructl user set default --anonymous=false")
+	}
+	if !s.config.TLS.Enabled() {
+		warn("connections are not encrypted, and stores and etcd accept any client", "set up TLS (docs/certificates.md)")
+	} else if !s.config.TLS.RequireRole {
+		warn("stores and etcd accept clients as processes of the cluster", "set --tls-require-role (docs/certificates.md)")
+	}
+	return warnings
+}
