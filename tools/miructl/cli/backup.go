@@ -30,7 +30,7 @@ func newBackupCreate(e *env) *cobra.Command {
 		Long: `Write all keys, with their values and expiries, to a directory that holds no
 backup. The cluster keeps serving. A backup is not a point-in-time snapshot: each
 record was current at some time during the backup. A failed or interrupted backup
-removes its files.`,
+removes its files. It holds no users, roles or quotas: see miructl auth export.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limit, err := parseRate(rate)

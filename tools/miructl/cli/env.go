@@ -10,9 +10,11 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/internal/login"
 )
 
 const defaultEndpoint = "localhost:7400"
@@ -23,6 +25,10 @@ type env struct {
 	timeout   time.Duration
 	output    string
 	tls       tlsconfig.Files
+
+	login, profileLogin login.Source
+	// credentials reads or prompts once, when a command first needs the cluster.
+	credentials func() (access.Credentials, error)
 	// found is set once the placement drivers are discovered.
 	found bool
 }
@@ -30,6 +36,7 @@ type env struct {
 func (e *env) addFlags(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&e.endpoints, "endpoints", nil,
 		"routers or placement drivers, host:port (default $MIRUVOR_ENDPOINTS, else those of the profile, else "+defaultEndpoint+")")
+	e.login.AddFlags(flags)
 	flags.DurationVar(&e.timeout, "timeout", 10*time.Second, "timeout of one request")
 	flags.StringVarP(&e.output, "output", "o", outputTable, "output format: table, json or yaml")
 	flags.StringVar(&e.tls.CA, "tls-ca", "", "CA certificate for verifying servers (PEM)")
@@ -68,6 +75,9 @@ func (e *env) validate(warn func(error)) (err error) {
 
 // askPD calls fn with a client of the placement drivers.
 func (e *env) askPD(ctx context.Context, fn func(context.Context, *pdclient.Client) error) error {
+	if _, err := e.credentials(); err != nil { // a prompt must not use up the timeout
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	pd, err := e.findPD(ctx)
@@ -84,13 +94,17 @@ func (e *env) findTimeout() time.Duration { return max(3*time.Second, e.timeout/
 
 // findPD opens a client of the placement drivers.
 func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
+	user, err := e.credentials()
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, e.findTimeout())
 	defer cancel()
 	credentials, err := e.tls.Client()
 	if err != nil {
 		return nil, err
 	}
-	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Credentials: credentials})
+	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Credentials: credentials, User: user.User, Secret: user.Secret})
 	if err != nil {
 		return nil, e.explain(err)
 	}

@@ -20,7 +20,7 @@ func newHealth(e *env) *cobra.Command {
 		Short: "Check the cluster's health and list required actions",
 		Long: `Check the cluster's health and list required actions. Exit code 6: action is
 required, or some keys cannot be read or written. Transient issues are listed
-with exit code 0.`,
+with exit code 0, and so are warnings about an open cluster.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -52,6 +52,8 @@ const (
 type healthView struct {
 	Health   string      `json:"health"`
 	Findings []issueView `json:"findings"`
+	// Warnings concern security. They change neither Health nor the exit code.
+	Warnings []issueView `json:"warnings,omitempty"`
 }
 
 type issueView struct {
@@ -62,6 +64,9 @@ type issueView struct {
 
 func viewHealth(a *pdpb.ClusterStatusResponse) healthView {
 	v := healthView{Health: healthy, Findings: []issueView{}}
+	for _, w := range a.Warnings {
+		v.Warnings = append(v.Warnings, issueView{What: w.What, Todo: w.Todo})
+	}
 	outage, task := false, false
 	for _, d := range a.Details {
 		v.Findings = append(v.Findings, issueView{d.What, d.Todo, d.Outage})
@@ -94,5 +99,8 @@ func (v healthView) show(out io.Writer) {
 	}
 	if todo == 0 {
 		fmt.Fprintln(out, "nothing to do")
+	}
+	for _, w := range v.Warnings {
+		fmt.Fprintf(out, "warning: %s\n  advice: %s\n", w.What, w.Todo)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
@@ -211,6 +212,10 @@ func viewPrevious(w client.Write) *recordView {
 // withKV calls fn with a client of the routers. The context carries no
 // deadline; a call without one is bounded by --timeout.
 func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
+	user, err := e.credentials()
+	if err != nil {
+		return err
+	}
 	routers, err := e.findRouters(ctx)
 	if err != nil {
 		return err
@@ -219,7 +224,10 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 	if err != nil {
 		return err
 	}
-	kv, err := client.Open(ctx, strings.Join(routers, ","), client.Options{Timeout: e.timeout, Credentials: credentials})
+	kv, err := client.Open(ctx, strings.Join(routers, ","), client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret})
+	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED {
+		return err
+	}
 	if err != nil {
 		return unreachable{err}
 	}

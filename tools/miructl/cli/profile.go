@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/tools/internal/login"
 )
 
 // profile holds the user's default connection settings.
@@ -20,6 +21,8 @@ type profile struct {
 	TLSCA     string   `yaml:"tls_ca"`
 	TLSCert   string   `yaml:"tls_cert"`
 	TLSKey    string   `yaml:"tls_key"`
+
+	Login login.Source `yaml:",inline"`
 }
 
 // readProfile reads the file in MIRUVOR_PROFILE, or else the optional default file.
@@ -46,7 +49,7 @@ func parseProfile(path string, text []byte) (p profile, err error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&p); err != nil && !errors.Is(err, io.EOF) { // an empty one says nothing
-		return profile{}, fmt.Errorf("the profile %s: %w; it may have endpoints, tls_ca, tls_cert and tls_key", path, err)
+		return profile{}, fmt.Errorf("the profile %s: %w; it may have endpoints, tls_ca, tls_cert, tls_key, user, password_file and token_file", path, err)
 	}
 	return p, nil
 }
@@ -58,6 +61,7 @@ func (e *env) completeFromProfile() error {
 	if err != nil {
 		return err
 	}
+	e.profileLogin = p.Login
 	if len(e.endpoints) == 0 {
 		e.endpoints = p.Endpoints
 	}

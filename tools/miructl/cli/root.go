@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
+	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/version"
+	"github.com/miruvor/miruvor/tools/internal/login"
 )
 
 // Run runs one command line and returns the exit code. SIGINT and SIGTERM end
@@ -33,6 +37,9 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	var silent silentError
 	if !errors.As(err, &silent) {
 		fmt.Fprintf(errOut, "miructl: %v\n", err)
+		if strings.Contains(err.Error(), access.ErrNoCredentials.Error()) {
+			fmt.Fprintln(errOut, "Use --user, --password-file or --token-file.")
+		}
 	}
 	if !began {
 		if line, ok := withDashes(cmd, args); ok {
@@ -62,6 +69,9 @@ discovers the rest of the cluster from them.`,
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra checks them only after this hook
 				return err
 			}
+			e.credentials = sync.OnceValues(func() (access.Credentials, error) {
+				return login.Find(cmd.Context(), e.login, e.profileLogin, promptOf(cmd))
+			})
 			*began = true
 			return nil
 		},
@@ -81,6 +91,11 @@ discovers the rest of the cluster from them.`,
 		newWatch(&e),
 		newKV(&e),
 		newBackup(&e),
+		newAuth(&e),
+		newUser(&e),
+		newRole(&e),
+		newToken(&e),
+		newQuota(&e),
 		newCerts(&e),
 		newPlayground(),
 	)

@@ -37,6 +37,9 @@ terminal, or with -o json or yaml, the cluster is shown once.`,
 				view := seen.view()
 				return e.show(cmd, view, func(w io.Writer) { fmt.Fprint(w, seen.render(true, 0)) })
 			}
+			if _, err := e.credentials(); err != nil { // prompt before the screen takes the terminal
+				return err
+			}
 			screen := &watchScreen{env: e, ctx: cmd.Context(), interval: interval}
 			_, err := tea.NewProgram(screen, tea.WithAltScreen(), tea.WithContext(cmd.Context()),
 				tea.WithInput(cmd.InOrStdin()), tea.WithOutput(out)).Run()

@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/tools/internal/login"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
@@ -31,6 +32,7 @@ type runFlags struct {
 	connections int
 	wait        int
 	tls         tlsconfig.Files
+	login       login.Source
 
 	load     load.Config
 	skipFill bool
@@ -69,6 +71,7 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 	s.StringSliceVar(&f.endpoints, "endpoints", nil, "comma-separated server `addresses` (default those of --ready-file, else localhost:7400)")
 	s.IntVar(&f.connections, "connections", 1, "client connections, shared by the callers evenly")
 	s.IntVar(&f.wait, "wait", 0, "with redis: `replicas` that each write waits for")
+	f.login.AddFlags(s)
 	s.StringVar(&f.tls.CA, "tls-ca", "", "PEM `file` of the authority that signed the servers' certificates")
 	s.StringVar(&f.tls.Cert, "tls-cert", "", "PEM `file` of this client's certificate")
 	s.StringVar(&f.tls.Key, "tls-key", "", "PEM `file` of its key")
@@ -207,11 +210,19 @@ func (f *runFlags) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	config, err := f.tls.ClientConfig()
+	if err != nil {
+		return err
+	}
+	user, err := login.Find(ctx, f.login, login.Source{}, login.Prompt{In: os.Stdin, Out: os.Stderr})
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	for range f.connections {
 		kv, err := target.Open(ctx, f.target, target.Options{
-			Endpoints: f.endpoints, Credentials: creds, WaitReplicas: f.wait,
+			Endpoints: f.endpoints, Credentials: creds, TLS: config, Login: user, WaitReplicas: f.wait,
 			Callers: (f.load.Callers + f.connections - 1) / f.connections,
 		})
 		if err != nil {

@@ -21,6 +21,8 @@ type httpKV struct {
 	client *http.Client
 	kv     string // the URL below which keys are
 	scan   string
+	// authorization is the value of that header, or empty.
+	authorization string
 }
 
 // maxErrorBody bounds what is read of an answer that failed.
@@ -28,13 +30,16 @@ const maxErrorBody = 64 << 10
 
 func openHTTP(ctx context.Context, o Options) (KV, error) {
 	base := "http://" + o.Endpoints[0]
+	if o.TLS != nil {
+		base = "https://" + o.Endpoints[0]
+	}
 	h := httpKV{
 		client: &http.Client{Transport: &http.Transport{
 			// As many connections as callers: each waits for its answer.
 			MaxIdleConns: o.Callers, MaxIdleConnsPerHost: max(o.Callers, 1), IdleConnTimeout: time.Minute,
-			DisableCompression: true,
+			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
-		kv: base + "/v1/kv/", scan: base + "/v1/scan",
+		kv: base + "/v1/kv/", scan: base + "/v1/scan", authorization: o.Login.Header(),
 	}
 	if _, _, err := h.Get(ctx, []byte("miruload")); err != nil {
 		return nil, err
@@ -79,7 +84,7 @@ func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (records int,
 		return 0, err
 	}
 	r.Header.Set("Accept", "application/x-ndjson")
-	answer, err := h.client.Do(r)
+	answer, err := h.do(r)
 	if err != nil {
 		return 0, err
 	}
@@ -113,6 +118,13 @@ func (h httpKV) ask(ctx context.Context, method, where string, body []byte) (*ht
 	r, err := http.NewRequestWithContext(ctx, method, where, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
+	}
+	return h.do(r)
+}
+
+func (h httpKV) do(r *http.Request) (*http.Response, error) {
+	if h.authorization != "" {
+		r.Header.Set("Authorization", h.authorization)
 	}
 	return h.client.Do(r)
 }

@@ -30,6 +30,7 @@ func openRedis(ctx context.Context, o Options) (KV, error) {
 	c := redis.NewClient(&redis.Options{
 		Addr:     o.Endpoints[0], // writes go to the master; so do reads that must not be stale
 		PoolSize: max(o.Callers, 1),
+		Username: o.Login.User, Password: o.Login.Secret, TLSConfig: o.TLS,
 		// No retries: the load counts and handles every error.
 		MaxRetries:               -1,
 		ReadTimeout:              2 * redisWait,

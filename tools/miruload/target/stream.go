@@ -14,7 +14,7 @@ import (
 type stream struct{ client *client.Client }
 
 func openStream(ctx context.Context, o Options) (KV, error) {
-	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{Credentials: o.Credentials})
+	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{Credentials: o.Credentials, User: o.Login.User, Password: o.Login.Secret})
 	if err != nil {
 		return nil, err
 	}

@@ -2,12 +2,15 @@ package target
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/miruvor/miruvor/internal/access"
 
 	"github.com/miruvor/miruvor/internal/address"
 )
@@ -41,6 +44,10 @@ type Filler interface {
 type Options struct {
 	Endpoints   []string
 	Credentials credentials.TransportCredentials
+	// TLS is for Redis and HTTP what Credentials is for gRPC.
+	TLS *tls.Config
+	// Login is not sent to etcd.
+	Login access.Credentials
 	// Callers is how many goroutines will use the connection.
 	Callers int
 	// WaitReplicas makes each write to Redis wait for that many replicas.

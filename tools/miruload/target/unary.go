@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -30,11 +31,12 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 	routers := manual.NewBuilderWithScheme("routers")
 	var state resolver.State
 	for _, addr := range o.Endpoints {
-		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr})
+		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr, ServerName: addr})
 	}
 	routers.InitialState(state)
 	conn, err := grpc.NewClient("routers:///", grpc.WithResolvers(routers),
 		grpc.WithTransportCredentials(o.Credentials),
+		dial.Authorization(o.Login.User, o.Login.Secret, ""),
 		grpc.WithDefaultServiceConfig(fmt.Sprintf(`{"loadBalancingConfig": [{%q: {}}]}`, roundrobin.Name)))
 	if err != nil {
 		return nil, err

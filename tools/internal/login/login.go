@@ -1,0 +1,112 @@
+// Package login finds the credentials of a command-line tool. No flag takes a secret itself,
+// because other users of the machine can read the process list.
+package login
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"golang.org/x/term"
+
+	"github.com/miruvor/miruvor/internal/access"
+)
+
+// Source is one place that may name credentials: flags, the environment or a profile.
+type Source struct {
+	User         string `yaml:"user"`
+	PasswordFile string `yaml:"password_file"`
+	TokenFile    string `yaml:"token_file"`
+
+	password, token string
+}
+
+// AddFlags binds s to flags.
+func (s *Source) AddFlags(flags *pflag.FlagSet) {
+	flags.StringVar(&s.User, "user", "", "user `name`; alone, it prompts for the password (default $MIRUVOR_USER, else admin if a password is given)")
+	flags.StringVar(&s.PasswordFile, "password-file", "", "`file` with the user's password (default $MIRUVOR_PASSWORD_FILE or $MIRUVOR_PASSWORD)")
+	flags.StringVar(&s.TokenFile, "token-file", "", "`file` with a token (default $MIRUVOR_TOKEN_FILE or $MIRUVOR_TOKEN)")
+}
+
+func environment() Source {
+	return Source{
+		User: os.Getenv("MIRUVOR_USER"), PasswordFile: os.Getenv("MIRUVOR_PASSWORD_FILE"), TokenFile: os.Getenv("MIRUVOR_TOKEN_FILE"),
+		password: os.Getenv("MIRUVOR_PASSWORD"), token: os.Getenv("MIRUVOR_TOKEN"),
+	}
+}
+
+// Find returns the first credentials of flags, environment and profile, or none. It skips a
+// source that names another user, and prompts if a user has no secret.
+func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c access.Credentials, err error) {
+	sources := []Source{flags, environment(), profile}
+	for _, s := range sources {
+		if c.User = cmp.Or(c.User, s.User); s.User != "" && s.User != c.User {
+			continue
+		}
+		switch password, token := s.PasswordFile+s.password != "", s.TokenFile+s.token != ""; {
+		case password && token:
+			return c, errors.New("both a password and a token are given: choose one")
+		case token:
+			c.Secret, err = read(s.TokenFile, s.token, "MIRUVOR_TOKEN")
+			return c, err
+		case password:
+			c.User = cmp.Or(c.User, sources[1].User, profile.User, access.FirstAdministrator)
+			c.Secret, err = read(s.PasswordFile, s.password, "MIRUVOR_PASSWORD")
+			return c, err
+		}
+	}
+	if c.User == "" {
+		return c, nil
+	}
+	if c.Secret, err = prompt.Ask(ctx, "Password of "+c.User); errors.Is(err, ErrNoTerminal) {
+		return c, fmt.Errorf("%w: use --password-file or MIRUVOR_PASSWORD", err)
+	}
+	return c, err
+}
+
+func read(path, value, variable string) (string, error) {
+	if path != "" {
+		return access.ReadSecretFile(path)
+	}
+	return access.ReadSecret(strings.NewReader(value), variable)
+}
+
+// ErrNoTerminal is the error of Prompt.Ask in a script.
+var ErrNoTerminal = errors.New("cannot ask for a password, because standard input is not a terminal")
+
+// Prompt asks for secrets.
+type Prompt struct {
+	In  io.Reader
+	Out io.Writer
+}
+
+// Ask reads a line without echo. It restores the terminal if ctx ends first.
+func (p Prompt) Ask(ctx context.Context, question string) (string, error) {
+	in, ok := p.In.(*os.File)
+	if !ok {
+		return "", ErrNoTerminal
+	}
+	fd := int(in.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", ErrNoTerminal
+	}
+	fmt.Fprintf(p.Out, "%s: ", question)
+	defer fmt.Fprintln(p.Out)
+	typed := make(chan []byte, 1)
+	go func() {
+		line, _ := term.ReadPassword(fd) // a failure gives an empty answer
+		typed <- line
+	}()
+	select {
+	case line := <-typed:
+		return access.ReadSecret(strings.NewReader(string(line)), "the answer")
+	case <-ctx.Done():
+		return "", errors.Join(ctx.Err(), term.Restore(fd, state))
+	}
+}

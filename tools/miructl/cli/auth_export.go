@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// maxExportBytes has room for the largest policy with indentation.
+const maxExportBytes = 16 << 20
+
+func newAuthExport(e *env) *cobra.Command {
+	return e.readAccess("export", "Print users, roles and quotas as JSON, without passwords and tokens", func(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
+		for _, u := range p.Users {
+			u.Passwords, u.Tokens = nil, nil
+		}
+		text, err := protojson.Marshal(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota})
+		if err != nil {
+			return err
+		}
+		e.output = outputJSON
+		return e.show(cmd, json.RawMessage(text), nil)
+	})
+}
+
+func newAuthImport(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "import FILE", Short: "Add or replace the users, roles and quotas of an export", Args: cobra.ExactArgs(1),
+		Long: `Add or replace the users, roles and quotas of an export, all or none. Other users
+and roles stay. Existing users keep their passwords and tokens; new ones have none.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from, err := readExport(args[0])
+			if err != nil {
+				return err
+			}
+			result := fmt.Sprintf("imported %s and %s", plural.Of(len(from.Users), "user"), plural.Of(len(from.Roles), "role"))
+			return e.editAccess(cmd, result, func(p *pdpb.AccessPolicy) error {
+				for _, u := range from.Users {
+					old := access.Find(p.Users, u.Name)
+					u.Passwords, u.Tokens = old.GetPasswords(), old.GetTokens()
+				}
+				remove(&p.Users, func(u *pdpb.User) bool { return access.Find(from.Users, u.Name) != nil })
+				remove(&p.Roles, func(r *pdpb.AccessRole) bool { return access.Find(from.Roles, r.Name) != nil })
+				p.Users, p.Roles, p.Quota = append(p.Users, from.Users...), append(p.Roles, from.Roles...), cmp.Or(from.Quota, p.Quota)
+				return nil
+			})
+		},
+	}
+}
+
+func readExport(path string) (*pdpb.AccessPolicy, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxExportBytes))
+	if err != nil {
+		return nil, err
+	}
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, fmt.Errorf("%s is UTF-16 or binary: save it as UTF-8", path)
+	}
+	p := &pdpb.AccessPolicy{}
+	if err := protojson.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), p); err != nil {
+		return nil, fmt.Errorf("%s is not the output of miructl auth export: %w", path, err)
+	}
+	return p, nil
+}

@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/login"
+)
+
+// newPassword holds the flags that say where a new password comes from.
+type newPassword struct {
+	file     string
+	generate bool
+}
+
+func (n *newPassword) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&n.file, "new-password-file", "", "`file` with the new password, - for standard input (default: prompt)")
+	cmd.Flags().BoolVar(&n.generate, "generate-password", false, "generate a random password and print it")
+	cmd.MarkFlagsMutuallyExclusive("new-password-file", "generate-password")
+}
+
+// hash returns the hash, which is all that the cluster gets. It adds a generated password to view.
+func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (_ *pdpb.Secret, err error) {
+	var password string
+	switch {
+	case n.generate:
+		password = rand.Text()
+		view.Secret = password
+	case n.file == "-":
+		in, stop := interruptible(cmd.Context(), cmd.InOrStdin())
+		defer stop()
+		password, err = access.ReadSecret(in, "standard input")
+	case n.file != "":
+		password, err = access.ReadSecretFile(n.file)
+	default:
+		password, err = askTwice(cmd)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return access.HashPassword(password, access.Iterations)
+}
+
+func askTwice(cmd *cobra.Command) (string, error) {
+	password, err := promptOf(cmd).Ask(cmd.Context(), "New password")
+	if errors.Is(err, login.ErrNoTerminal) {
+		return "", misuse{fmt.Errorf("%w: use --new-password-file or --generate-password", err)}
+	}
+	if err != nil {
+		return "", err
+	}
+	again, err := promptOf(cmd).Ask(cmd.Context(), "Repeat it")
+	if err == nil && again != password {
+		err = misuse{errors.New("the passwords differ; nothing was changed")}
+	}
+	return password, err
+}
+
+func promptOf(cmd *cobra.Command) login.Prompt {
+	return login.Prompt{In: cmd.InOrStdin(), Out: cmd.ErrOrStderr()}
+}

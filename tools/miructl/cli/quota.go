@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/dustin/go-humanize"
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func newQuota(e *env) *cobra.Command {
+	return group("quota", "Limit the requests, bytes and keys of users or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
+}
+
+func newQuotaSet(e *env) *cobra.Command {
+	var cluster bool
+	var requests, keys uint64
+	var size string
+	cmd := &cobra.Command{
+		Use: "set [USER]", Short: "Change a quota; 0 removes a limit", Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cluster == (len(args) == 1) {
+				return misuse{errors.New("give either a user or --cluster")}
+			}
+			bytes, err := humanize.ParseBytes(size)
+			if err != nil {
+				return misuse{fmt.Errorf("--bytes %q: choose bytes per second, such as 20MiB", size)}
+			}
+			choose := func(flag string, given, old uint64) uint64 {
+				if cmd.Flags().Changed(flag) {
+					return given
+				}
+				return old
+			}
+			changed := func(old *pdpb.Quota) *pdpb.Quota {
+				return &pdpb.Quota{
+					RequestsPerSecond: choose("requests", requests, old.GetRequestsPerSecond()),
+					BytesPerSecond:    choose("bytes", bytes, old.GetBytesPerSecond()),
+					Keys:              choose("keys", keys, old.GetKeys()),
+				}
+			}
+			if cluster {
+				return e.editAccess(cmd, "changed the quota of the cluster", func(p *pdpb.AccessPolicy) error {
+					p.Quota = changed(p.Quota)
+					return nil
+				})
+			}
+			return e.editAccess(cmd, "changed the quota of user "+args[0], onUser(args[0], func(u *pdpb.User) error {
+				u.Quota = changed(u.Quota)
+				return nil
+			}))
+		},
+	}
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "the quota of all clients together")
+	cmd.Flags().Uint64Var(&requests, "requests", 0, "`requests` per second")
+	cmd.Flags().StringVar(&size, "bytes", "0", "`bytes` per second, such as 20MiB")
+	cmd.Flags().Uint64Var(&keys, "keys", 0, "`number` of keys")
+	cmd.MarkFlagsOneRequired("requests", "bytes", "keys")
+	return cmd
+}
+
+type quotaView struct {
+	User     string `json:"user"` // empty for the cluster
+	Requests uint64 `json:"requests_per_second"`
+	Bytes    uint64 `json:"bytes_per_second"`
+	Keys     uint64 `json:"keys"`
+}
+
+func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
+	var quotas []quotaView
+	var rows []table.Row
+	limit := func(n uint64, shown any) any {
+		if n == 0 {
+			return "unlimited"
+		}
+		return shown
+	}
+	for _, u := range append([]*pdpb.User{{Quota: p.Quota}}, p.Users...) {
+		v := quotaView{u.Name, u.Quota.GetRequestsPerSecond(), u.Quota.GetBytesPerSecond(), u.Quota.GetKeys()}
+		quotas = append(quotas, v)
+		rows = append(rows, table.Row{cmp.Or(v.User, "(cluster)"), limit(v.Requests, v.Requests), limit(v.Bytes, bytesText(v.Bytes)), limit(v.Keys, v.Keys)})
+	}
+	return e.show(cmd, map[string]any{"quotas": quotas}, func(out io.Writer) {
+		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys"}, rows, "requests/s", "bytes/s", "keys")
+	})
+}
