@@ -52,11 +52,16 @@ func (r *round) run() {
 func (r *round) commit(deadline time.Time) error {
 	tx := newTx(r.runner, r.hash)
 	defer tx.reset()
+	endYield := func() {}
+	defer func() { endYield() }()
 	for conflicts := 0; ; conflicts++ {
 		if done, err := r.attempt(tx, conflicts); done || err != nil {
 			return err
 		}
 		r.runner.Conflicts.Add(1)
+		if conflicts+1 == yieldAfter {
+			endYield = r.runner.requestYield(r.hash)
+		}
 		if conflicts > claimAfter && time.Now().After(deadline) {
 			return busy("other writes changed the script's keys in each of %d attempts; nothing was written: try again", conflicts+1)
 		}

@@ -6,7 +6,7 @@
 //
 // Functions of one hash wait in one queue, so they never conflict within a router. All that wait
 // run in order and share one read and one commit (round.go): the hotter a key, the less a call
-// costs. Routers that conflict take turns (turn.go).
+// costs. Routers that conflict take turns (turn.go), and plain writes yield (yield.go).
 //
 // The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
 // The package knows no users: a function checks its caller's rights itself.
@@ -28,6 +28,9 @@ const (
 	maxJobs      = 1 << 16 // waiting or running
 	maxRunning   = 256     // functions at once; each may hold an interpreter
 	maxRoundJobs = 256
+	// idleTime is how long a goroutine waits for another queue. Growing the stack of a new one
+	// took a sixth of the router's CPU time per script.
+	idleTime = 50 * time.Millisecond
 )
 
 // Config connects a Runner to the cluster. All fields are required.
@@ -61,15 +64,22 @@ type Runner struct {
 	config  Config
 	id      []byte // the value of turn keys
 	jobs    atomic.Int64
-	running chan struct{} // semaphore
+	running chan struct{}       // semaphore
+	idle    chan partition.Hash // hands a new queue to a waiting goroutine
+
+	starving      sync.Map // partition.Hash to a channel that closes with its round
+	starvingCount atomic.Int64
 
 	mu     sync.Mutex
 	queues map[partition.Hash][]*Job // has an entry while the hash has a goroutine
 }
 
-// New returns a Runner. It has no goroutines while it has no jobs.
+// New returns a Runner. Its goroutines end soon after the last job.
 func New(c Config) *Runner {
-	return &Runner{config: c, id: []byte(rand.Text()), running: make(chan struct{}, maxRunning), queues: map[partition.Hash][]*Job{}}
+	return &Runner{
+		config: c, id: []byte(rand.Text()), running: make(chan struct{}, maxRunning),
+		idle: make(chan partition.Hash), queues: map[partition.Hash][]*Job{},
+	}
 }
 
 // Jobs counts the jobs that wait or run.
@@ -118,8 +128,27 @@ func (r *Runner) enqueue(hash partition.Hash, j *Job) {
 	defer r.mu.Unlock()
 	queue, served := r.queues[hash]
 	r.queues[hash] = append(queue, j)
-	if !served {
-		go r.serve(hash)
+	if served {
+		return
+	}
+	select {
+	case r.idle <- hash:
+	default:
+		go r.work(hash)
+	}
+}
+
+// work serves one queue after another.
+func (r *Runner) work(hash partition.Hash) {
+	timer := time.NewTimer(idleTime)
+	for {
+		r.serve(hash)
+		timer.Reset(idleTime)
+		select {
+		case hash = <-r.idle:
+		case <-timer.C:
+			return
+		}
 	}
 }
 

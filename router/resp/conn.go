@@ -238,6 +238,7 @@ func (c *conn) add(asked []keyRequest, r reply, held int) {
 // executeBatch answers all commands of the batch.
 func (c *conn) executeBatch() {
 	if !c.batch.empty() {
+		c.yieldToScripts()
 		c.batch.execute(&c.writer)
 	}
 }

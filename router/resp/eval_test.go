@@ -143,6 +143,37 @@ func TestASlowRouterGetsItsTurn(t *testing.T) {
 	}
 }
 
+// A plain write is sent before each commit, which waits a while for its reply.
+func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
+	const writes = 20
+	send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
+	var commits atomic.Int64
+	_, addr := serve(t, intercepted{newModel(), func(r *kvpb.Request) *kvpb.Response {
+		if isCommit(r) && commits.Add(1) <= writes {
+			send <- struct{}{}
+			select {
+			case <-answered:
+			case <-time.After(200 * time.Millisecond): // the write is being held
+			}
+		}
+		return nil
+	}}, func(c *resp.Config) { c.RetryTime = time.Hour })
+	plain, ended := redistest.Dial(t, addr), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for range send {
+			plain.Do("incr", "a")
+			answered <- struct{}{}
+		}
+	}()
+	got := redistest.Dial(t, addr).Do("eval", increment, "1", "a")
+	close(send)
+	<-ended
+	if got[0] != ':' || commits.Load() > writes {
+		t.Errorf("%q after %d commits", got, commits.Load())
+	}
+}
+
 func load(c *redistest.Conn, source string) (sha string) {
 	return strings.Fields(c.Do("script", "load", source))[1]
 }

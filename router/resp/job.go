@@ -118,3 +118,15 @@ func (j *job) release() {
 }
 
 func jobCost(bytes int) int { return max(0, bytes-freeJobBytes) }
+
+// yieldToScripts delays the batch, at most once, if it writes to a tag whose scripts keep conflicting.
+func (c *conn) yieldToScripts() {
+	if !c.server.runner.Starving() {
+		return
+	}
+	for _, s := range c.batch.slots[:c.batch.used] {
+		if s.write && c.server.runner.Yield(s.key) {
+			return
+		}
+	}
+}
