@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,6 +57,9 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 	name := cmp.Or(c.User, DefaultUser)
 	// Redis clients send DefaultUser if they are given only a secret.
 	id, ok := p.token(c.Secret)
+	if !ok && name == DefaultUser && strings.HasPrefix(c.Secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
+		return Identity{}, ErrBadCredentials // a revoked token must not wait for a hash
+	}
 	if !ok || name != id.User && name != DefaultUser {
 		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
 			return Identity{}, err

@@ -132,7 +132,7 @@ func (c *Caller) resolve() *view {
 		case s.policy == nil:
 			return &view{state: s, err: errNoPolicy}
 		case !s.policy.Enabled():
-			return &view{state: s, accounts: s.accountsFor(clusterAccount)}
+			return s.open
 		}
 		// Rights may have been revoked during the wait for a hash.
 		if v := c.guard.identify(s, c.credentials, c.certificate); v.err != nil || s == c.guard.state.Load() {

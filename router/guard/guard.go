@@ -29,6 +29,7 @@ type Guard struct {
 type state struct {
 	policy   *access.Policy      // nil until a driver has sent one
 	accounts map[string]*account // of the users, and the cluster, that have a quota
+	open     *view               // of all callers while authentication is off
 	logins   logins
 	replaced chan struct{} // closed when there is a newer state
 }
@@ -71,7 +72,9 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 		return
 	}
 	old, policy := g.state.Load(), access.Compile(record)
-	g.state.Store(&state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})})
+	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})}
+	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}
+	g.state.Store(s)
 	close(old.replaced)
 }
 

@@ -101,7 +101,7 @@ func TestAWriterWithoutReadLearnsNoValue(t *testing.T) {
 	for _, w := range []write.Write{
 		{Op: command.Put, ReturnPrevious: true},
 		{Op: command.Delete, Condition: present()},
-		{Op: command.Expire, When: kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE},
+		{Op: command.Expire, ReturnPrevious: true},
 		{Op: command.Increment},
 		{Op: command.IncrementFloat},
 		{Op: command.SetBit},
@@ -171,6 +171,16 @@ func TestAPoolWithAnOutdatedPasswordCostsOneHash(t *testing.T) {
 	}
 	pool.Wait()
 	if n := g.Authenticator().Hashes(); n != 1 {
+		t.Errorf("%d hashes", n)
+	}
+}
+
+func TestARevokedTokenCostsNoHash(t *testing.T) {
+	g, c := enforcing(policy("secret", nil))
+	token, _ := access.NewToken("ci")
+	c.Present(nil, dial.Header("", "", token))
+	expect(t, c, unauthenticated, get("a"))
+	if n := g.Authenticator().Hashes(); n != 0 {
 		t.Errorf("%d hashes", n)
 	}
 }

@@ -86,18 +86,20 @@ func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.E
 			return check{v, c, action}.overQuota(a, causeRate, "", d)
 		}
 	}
-	for _, a := range v.accounts {
-		a.requests.spend(now, int64(max(1, keys))*routers)
-		a.bytes.spend(now, int64(bytes)*routers)
-	}
+	c.ChargeMore(max(1, keys), bytes)
 	return nil
 }
 
 // ChargeResponse charges bytes that were read for the caller. It does not block.
-func (c *Caller) ChargeResponse(bytes int) {
+func (c *Caller) ChargeResponse(bytes int) { c.ChargeMore(0, bytes) }
+
+// ChargeMore charges a further part of a call that was admitted.
+func (c *Caller) ChargeMore(requests, bytes int) {
 	if v := c.view.Load(); v != nil {
 		for _, a := range v.accounts {
-			a.bytes.spend(c.guard.uptime(), int64(bytes)*c.guard.routers.Load())
+			now, routers := c.guard.uptime(), c.guard.routers.Load()
+			a.requests.spend(now, int64(requests)*routers)
+			a.bytes.spend(now, int64(bytes)*routers)
 		}
 	}
 }

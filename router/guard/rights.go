@@ -35,6 +35,17 @@ func (c *Caller) AuthorizeReads(action string, keys [][]byte) *kvpb.ErrorDetail 
 	return c.Authenticate(action, "")
 }
 
+// AuthorizeDeclared refuses unless the caller may read or may write each key that a script declares.
+func (c *Caller) AuthorizeDeclared(action string, keys [][]byte) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	for _, key := range keys {
+		if !k.allows(func(u *access.User) bool { return u.Key(access.Read, key) || u.Key(access.Write, key) }) {
+			return k.deny(access.Read, describeKey(key))
+		}
+	}
+	return nil
+}
+
 // AuthorizeSpan refuses unless the caller has a right on every possible key of a span.
 func (c *Caller) AuthorizeSpan(action string, need access.Right, s Span) *kvpb.ErrorDetail {
 	return c.begin(action).span(need, s)
@@ -154,8 +165,7 @@ func (k check) write(call write.Call) *kvpb.ErrorDetail {
 func reveals(w *write.Write) bool {
 	switch w.Op {
 	case command.Put, command.Delete, command.Append, command.SetRange, command.Expire:
-		// A transaction returns the record of a write that When prevented.
-		return w.ReturnPrevious || w.Condition != nil || w.When != kvpb.ExpireWhen_EXPIRE_WHEN_UNSPECIFIED
+		return w.ReturnPrevious || w.Condition != nil
 	}
 	return true
 }

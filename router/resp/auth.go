@@ -71,24 +71,39 @@ func (c *conn) limitCommands() {
 // returns the error reply or "".
 func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
-		// Pools authenticate only when they connect, so a revoked connection must end.
-		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials)
+		// Pools authenticate only when they connect, so a revoked connection must end. So must one
+		// that waits for a hash: after a refused MULTI, its commands could run one by one.
+		err := c.caller.Err()
+		c.quit = errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy)
 		return errText
+	}
+	if cmd.keys == countedKeys { // before the script writes its other keys, or delays the scripts of this one
+		if d := c.caller.AuthorizeDeclared(cmd.name, cmd.keysOf(args)); d != nil {
+			return refusalText(d)
+		}
 	}
 	if c.tx.open { // a refusal must fail the whole transaction
 		if errText := c.permit(cmd, args); errText != "" {
 			return errText
 		}
 	}
-	if !cmd.needs.metered {
+	if !cmd.needs.metered || !c.caller.Metered() {
 		return ""
 	}
-	return refusalText(c.caller.Charge(func() (action string, keys, bytes int) {
-		for _, a := range args {
-			bytes += len(a)
-		}
-		return cmd.name, len(cmd.keysOf(args)), bytes
-	}))
+	return c.charge(cmd, args)
+}
+
+// charge admits a transaction with its first command. Otherwise a long one could never pass.
+func (c *conn) charge(cmd *command, args [][]byte) string {
+	keys, bytes := max(1, len(cmd.keysOf(args))), 0
+	for _, a := range args {
+		bytes += len(a)
+	}
+	if len(c.tx.queue) > 0 {
+		c.caller.ChargeMore(keys, bytes)
+		return ""
+	}
+	return refusalText(c.caller.Charge(func() (string, int, int) { return cmd.name, keys, bytes }))
 }
 
 // permit checks a command that has not been planned. Any goroutine may call the permit methods.

@@ -1,0 +1,37 @@
+package resp_test
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp"
+)
+
+func TestALoginSurvivesEnablingAndEndsWithItsUser(t *testing.T) {
+	secret, _ := access.HashPassword("secret", 1)
+	users := []*pdpb.User{{Name: "ann", Passwords: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("a"), Read: true, Write: true}}}}
+	g := guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{Users: users})
+	c := dialNew(t, newModel(), func(c *resp.Config) { c.Guard = g })
+	exchange(t, c, "auth ann wrong; auth ann secret; set b 1; acl setuser eve on", "-WRONGPASS +OK +OK -ERR")
+	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: users})
+	exchange(t, c, "mset a 1 b 2; get a; reset; get a; auth ann secret; incr a", "-NOPERM $-1 +RESET -NOAUTH +OK :1")
+	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{{Name: "ann", Passwords: users[0].Passwords, Disabled: true}}})
+	exchange(t, c, "get a", "-NOAUTH")
+	if _, err := c.Read(); !errors.Is(err, io.EOF) {
+		t.Errorf("the connection stays open: %v", err)
+	}
+}
+
+func TestARateQuotaAdmitsATransactionWhole(t *testing.T) {
+	g := guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{Quota: &pdpb.Quota{BytesPerSecond: 1}})
+	c := dialNew(t, newModel(), func(c *resp.Config) { c.Guard = g })
+	exchange(t, c, "multi; set a 1; set a "+strings.Repeat("x", 60)+"; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
+	exchange(t, c, "multi; del a; exec; ping", "+OK -TRYAGAIN -EXECABORT +PONG")
+}
