@@ -40,6 +40,7 @@ type Options struct {
 
 const (
 	defaultBudgetBytes = 256 << 20
+	maxBudgetBytes     = math.MaxUint32 / 2
 	defaultFileBytes   = 16 << 20
 )
 
@@ -69,7 +70,7 @@ func (o Options) validate() error {
 		return fmt.Errorf("segment: boots count from 1")
 	case len(o.Owner.OSBoot) > osBootBytes:
 		return fmt.Errorf("segment: the boot id %q of the operating system is longer than %d bytes", o.Owner.OSBoot, osBootBytes)
-	case o.BudgetBytes > math.MaxUint32/2:
+	case o.BudgetBytes > maxBudgetBytes:
 		return fmt.Errorf("segment: a budget of %s for the raft log: at most 2 GiB", bytesText(o.BudgetBytes))
 	case o.FileBytes < headerBytes || o.FileBytes > o.share()/4:
 		return fmt.Errorf("segment: files of %s for a budget of %s and %d workers: a worker's share must hold at least 4 files, of at least 4 KiB each; raise the budget of the raft log",

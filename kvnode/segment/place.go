@@ -95,7 +95,7 @@ func (d *Dir) checkSize() error {
 	}
 	free := int64(space.FreeBytes) + ours
 	if need := 2 * d.options.BudgetBytes; space.CapacityBytes > 0 && free < need {
-		return fmt.Errorf("%w: %s has %s for %s, and twice the budget of %s is needed; make room there (a tmpfs: mount it larger; docker: --shm-size), name another place with --raft-log-dir, or lower the budget",
+		return fmt.Errorf("%w: %s has %s for %s, and twice the budget of %s is needed; make room there (a tmpfs: mount it larger; docker: --shm-size), name another place with --raft-log-dir, or lower the budget with --memory or --log-retain-bytes",
 			ErrTooSmall, mountOf(path), bytesText(free), path, bytesText(d.options.BudgetBytes))
 	}
 	return nil

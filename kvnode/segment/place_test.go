@@ -257,9 +257,12 @@ func TestAStartThatFailsLeavesNoFiles(t *testing.T) {
 	log := newLog(1)
 	log.Append(hardState(term1, 0, 10), entries(11, 4, term1, 20<<10))
 	small := newLog(2).Image()
-	if _, err := s.dir.Begin(0, []raftlog.Frame{small, log.Image(), small, log.Image()}); !errors.Is(err, ErrFull) {
-		t.Fatalf("images of 160 KiB in 64 KiB: %v", err)
+	obstacle := s.dir.path(fileName{s.dir.options.Boot, 0, 2})
+	s.ok(os.WriteFile(obstacle, nil, 0o600))
+	if _, err := s.dir.Begin(0, []raftlog.Frame{small, log.Image(), small, log.Image()}); !errors.Is(err, os.ErrExist) {
+		t.Fatalf("the second file cannot be made: %v", err)
 	}
+	s.ok(os.Remove(obstacle))
 	if len(s.files()) != 0 {
 		t.Fatalf("left behind: %v", s.files())
 	}

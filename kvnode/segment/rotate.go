@@ -47,6 +47,7 @@ func (w *Writer) ConfirmSpan(s Span) error {
 		w.total -= h.bytes
 	}
 	w.files = append(w.files[:0], w.files[gone:]...)
+	w.limit = min(w.limit, w.limitForTotal())
 	return errors.Join(errs...)
 }
 

@@ -48,8 +48,8 @@ type fileInfo struct {
 // manifest lists its Span and ConfirmSpan was called. On an error it leaves no files.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
-	// The images may use the whole store's budget: little room is better than lost logs.
-	w := &Writer{dir: d, sequence: uint64(sequence), limit: d.options.BudgetBytes, oldestNeeded: 1, tracks: map[ident.PeerID]*track{}}
+	// The images may exceed the budget: the previous boot may have had a larger one.
+	w := &Writer{dir: d, sequence: uint64(sequence), limit: maxBudgetBytes, oldestNeeded: 1, tracks: map[ident.PeerID]*track{}}
 	if err := w.begin(images); err != nil {
 		w.Close()
 		for _, h := range w.files {
@@ -77,8 +77,16 @@ func (w *Writer) begin(images []raftlog.Frame) error {
 			return err
 		}
 	}
-	w.limit = w.dir.options.share()
+	// Large logs shrink only once their entries are committed and applied, which takes further
+	// writes. ConfirmSpan takes the extra room back.
+	w.limit = w.limitForTotal()
 	return w.syncNow()
+}
+
+// limitForTotal is the worker's share, or more if that would leave less than half of it free.
+func (w *Writer) limitForTotal() int64 {
+	share := w.dir.options.share()
+	return max(share, w.total+share/2)
 }
 
 // Span returns the manifest entry that covers all writes so far.
