@@ -47,6 +47,7 @@ type Replica struct {
 	// replies are messages to itself whose entries are persisted, ready to step.
 	replies       []raftpb.Message
 	commitUpdates commitUpdates
+	replicated    replicated
 	departure     departure
 	ineligible    ineligibility
 	idle          int // ticks since there was anything to do
@@ -148,6 +149,7 @@ func (r *Replica) Tick() {
 	r.reads.tick()
 	r.commitUpdates.tick()
 	r.sending.tick()
+	r.updateReplicated()
 	r.maybeLeaveJoint()
 	r.departure.tick()
 	r.ineligible.tick(r.leader != 0)
@@ -177,6 +179,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	_ = r.node.Step(m)
 	r.heard(&m)
 	r.wakeOn(m.Type)
+	r.replicated.receive(&m)
 	return true
 }
 
@@ -351,6 +354,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	if r.commitUpdates.hold(message) {
 		return
 	}
+	r.replicated.send(&message.Message)
 	out.Sends = append(out.Sends, message)
 }
 

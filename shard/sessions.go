@@ -271,7 +271,7 @@ func (s *sessions) sweep() {
 
 // thin removes unreferenced slots from the middle once they are the majority.
 func (s *sessions) thin() {
-	if live := s.outcomes + len(s.clients); len(s.slots)-s.head < 2*live+1024 {
+	if live := s.outcomes + len(s.clients); len(s.slots)-s.head < 2*live+64 {
 		return
 	}
 	var live []*slot

@@ -64,6 +64,9 @@ func (r *Replica) Tail(applied raftlog.Position) (raftpb.HardState, []raftpb.Ent
 // Perishable reports whether some applied entries are not durable yet.
 func (r *Replica) Perishable() bool { return r.applied > r.durable }
 
+// AwaitsSync reports whether some committed entries are not durably applied yet.
+func (r *Replica) AwaitsSync() bool { return r.log.HardState().Commit > r.durable }
+
 // LogBase is the index up to which the log has been compacted.
 func (r *Replica) LogBase() uint64 { return r.log.Base().Index }
 

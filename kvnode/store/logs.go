@@ -110,12 +110,25 @@ func (w *worker) compact() {
 		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnpinned)
 	}
 	// Only durably applied entries can be compacted (R28), so new entries are refused until a
-	// sync. The slack leaves room for uncommitted entries: if they caused appends to be dropped,
-	// they would never commit.
-	w.logs.overLimit = total > limit+max(share/4, minRoomBytes)
+	// sync. Uncommitted entries alone must not cause appends to be dropped, or they would never
+	// commit.
+	w.logs.overLimit = total > limit+max(share/4, minRoomBytes) &&
+		slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.replica.AwaitsSync() })
 	w.logs.changed = total > share
 	if total > limit {
 		w.store.syncIfCompactable(w.byShard)
+	}
+}
+
+// compactReplicated drops the entries that no member needs, down to a sixteenth of the budget.
+// The rest of the budget is used only while a member lags.
+func (w *worker) compactReplicated() {
+	for _, h := range w.byShard {
+		base := h.replica.LogBase()
+		h.replica.CompactReplicated(w.logBudget() / 16 / len(w.byShard))
+		if h.replica.LogBase() != base {
+			w.logs.writer.Compacted(h.replica.Identity().Peer, h.replica.LogBase())
+		}
 	}
 }
 
@@ -259,4 +272,5 @@ func (e stateSynced) handle(w *worker) {
 			h.publishStatus()
 		}
 	}
+	w.compactReplicated()
 }

@@ -211,8 +211,8 @@ func (l *Log) Compact(index uint64) {
 		l.dead += s
 	}
 	l.base, l.entries = base, l.entries[n:]
-	// Move the live rest only when that frees as much as it copies.
-	if l.dead > max(l.bytes, 64<<10) {
+	// The array keeps dropped entries reachable. Copy the live headers once that frees a fifth.
+	if l.dead > max(l.bytes/4, 64<<10) {
 		l.entries = append([]raftpb.Entry(nil), l.entries...)
 		l.dead = 0
 	}

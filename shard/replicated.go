@@ -1,0 +1,52 @@
+package shard
+
+import (
+	"math"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// replicated tracks the index that the logs of all members have reached, so that a healthy
+// group need not retain old entries. The leader sends it in the Index of its heartbeats, which
+// Raft does not use. It is a hint: too high a value costs a snapshot, and zero frees nothing.
+type replicated struct {
+	index uint64
+	// earlier holds its last distinct values at syncs of the state, oldest first. A member that
+	// loses its log resumes from its own last sync, so it needs some entries that it once had.
+	// The values stop changing when a member stops.
+	earlier [4]uint64
+}
+
+func (r *Replica) updateReplicated() {
+	if !r.Leads() {
+		return
+	}
+	lowest := uint64(math.MaxUint64)
+	r.node.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) { lowest = min(lowest, p.Match) })
+	r.replicated.index = lowest
+}
+
+func (p *replicated) send(m *raftpb.Message) {
+	if m.Type == raftpb.MsgHeartbeat {
+		m.Index = p.index
+	}
+}
+
+func (p *replicated) receive(m *raftpb.Message) {
+	if m.Type == raftpb.MsgHeartbeat {
+		p.index = m.Index
+	}
+}
+
+// CompactReplicated is Compact for the entries that all members have had for several syncs.
+// Call it once after each sync of the state.
+func (r *Replica) CompactReplicated(keep int) {
+	p := &r.replicated
+	if newest := len(p.earlier) - 1; p.index > p.earlier[newest] {
+		r.log.CompactTo(keep, min(p.earlier[0], r.expendable()))
+		copy(p.earlier[:], p.earlier[1:])
+		p.earlier[newest] = p.index
+	}
+}
