@@ -98,7 +98,7 @@ func (c Config) validate() error {
 	demand(c.HotBytes >= 32<<20, "%d bytes for hot values: at least 32 MiB", c.HotBytes)
 	demand(c.FamilyWriteBufferBytes >= 64<<10, "family write buffer of %d bytes: at least 64 KiB", c.FamilyWriteBufferBytes)
 	demand(c.DBWriteBufferBytes >= c.FamilyWriteBufferBytes,
-		"write buffers of %d bytes in all hold none of %d bytes: raise the first or lower the second",
+		"write buffers of %d bytes in all hold none of %d bytes: raise --memtable-bytes",
 		c.DBWriteBufferBytes, c.FamilyWriteBufferBytes)
 	demand(c.MaxTotalWALBytes >= 1<<20, "write-ahead log of %d bytes: at least 1 MiB", c.MaxTotalWALBytes)
 	demand(1 <= c.MaxFamilies && c.MaxFamilies <= 4096, "%d families: 1 to 4096", c.MaxFamilies)

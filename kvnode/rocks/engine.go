@@ -51,7 +51,8 @@ type Engine struct {
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
-	delayed atomic.Bool // RocksDB throttled writes at the last call of Stalled
+	unchecked atomic.Int64 // bytes written since awaitFlushes last checked
+	delayed   atomic.Bool  // RocksDB throttled writes at the last call of Stalled
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -106,6 +107,7 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 	}
 	switch {
 	case writes.Len() > 0:
+		e.awaitFlushes(writes.bytes)
 		e.hot.beginWrite(writes.counted)
 		defer e.hot.endWrite(writes.counted)
 		if err := e.write(writes.image, sync); err != nil {

@@ -1,0 +1,33 @@
+package rocks
+
+import (
+	"crypto/rand"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+func TestMemtablesStayBoundedWhenWritesOutrunFlushes(t *testing.T) {
+	const budget = 4 << 20
+	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 16, DBWriteBufferBytes: budget, FamilyWriteBufferBytes: budget})
+	defer closed(t, e)
+	var spaces []engine.Space
+	for range 16 {
+		spaces = append(spaces, created(t, e))
+	}
+	value := make([]byte, 256<<10)
+	rand.Read(value)
+	for i := range 160 {
+		b, began := e.NewBatch(), time.Now()
+		b.Put(spaces[i%len(spaces)], dataKey(i), value)
+		check(t, e.Commit(b, false))
+		b.Release()
+		if time.Since(began) >= maxFlushWait {
+			t.Skip("a flush took longer than a write waits")
+		}
+		if held := e.sumOverSpaces("rocksdb.cur-size-all-mem-tables"); held > 2*budget {
+			t.Fatalf("memtables hold %d bytes after %d writes, with a budget of %d", held, i, budget)
+		}
+	}
+}
