@@ -29,7 +29,7 @@ func (s section) table() table.Writer {
 // sections lists the tables of a bench in the order of the report.
 func sections(b *result.Bench) []section {
 	var all []section
-	for _, s := range []section{verdicts(b), ratios(b), cells(b)} {
+	for _, s := range []section{verdicts(b), ratios(b), cells(b), memoryByServer(b)} {
 		if len(s.rows) > 0 {
 			all = append(all, s)
 		}

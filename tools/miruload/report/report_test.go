@@ -65,6 +65,17 @@ func TestABenchInMarkdown(t *testing.T) {
 	}
 }
 
+func TestABenchShowsTheMemoryOfEachServer(t *testing.T) {
+	b := bench()
+	largest := b.Cells[0].Rounds[1]
+	largest.Servers = append(largest.Servers, result.Server{Kind: "router", RSSBytes: 40 << 20})
+	var out bytes.Buffer
+	if err := report.Markdown(&out, b); err != nil {
+		t.Fatal(err)
+	}
+	contains(t, out.String(), "| Miruvor, Go client | kvnode 3 MiB, router 40 MiB | 43 MiB |", "| etcd | kvnode 3 MiB | 3 MiB |")
+}
+
 func TestABenchAsSelfContainedHTML(t *testing.T) {
 	var out bytes.Buffer
 	if err := report.BenchHTML(&out, bench()); err != nil {
