@@ -14,7 +14,9 @@ func startPacer(headroomBytes uint64) {
 	if headroomBytes == 0 || os.Getenv("GOGC") != "" {
 		return
 	}
-	p := &pacer{headroomBytes: headroomBytes, percent: defaultPercent, alive: []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
+	p := &pacer{headroomBytes: headroomBytes, percent: defaultPercent, alive: []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
+	}}
 	p.adjust()
 }
 
@@ -30,7 +32,11 @@ type pacer struct {
 
 func (p *pacer) adjust() {
 	metrics.Read(p.alive)
-	target := percentFor(p.headroomBytes, p.alive[0].Value.Uint64())
+	var alive uint64 // GOGC is a percentage of this sum
+	for _, s := range p.alive {
+		alive += s.Value.Uint64()
+	}
+	target := percentFor(p.headroomBytes, alive)
 	// Setting it stops the world for a moment.
 	if tenth := p.percent / 10; target < p.percent-tenth || target > p.percent+tenth {
 		p.percent = target
@@ -41,6 +47,6 @@ func (p *pacer) adjust() {
 
 // percentFor is the GOGC that lets headroomBytes pile up.
 func percentFor(headroomBytes, aliveBytes uint64) int {
-	const least = 1 << 20 // nothing has been measured before the first collection
+	const least = 4 << 20 // Go's smallest heap goal, which GOGC scales too
 	return max(defaultPercent, int(100*headroomBytes/max(aliveBytes, least)))
 }

@@ -11,7 +11,7 @@ const headroomBytes = 32 << 20
 
 func TestASmallHeapGetsHeadroom(t *testing.T) {
 	for alive, percent := range map[uint64]int{
-		0: 3200, 4 << 20: 800, 16 << 20: 200, 32 << 20: 100, 1 << 30: 100,
+		0: 800, 4 << 20: 800, 16 << 20: 200, 32 << 20: 100, 1 << 30: 100,
 	} {
 		if got := percentFor(headroomBytes, alive); got != percent {
 			t.Errorf("%d bytes alive: GOGC=%d, want %d", alive, got, percent)
