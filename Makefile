@@ -176,6 +176,12 @@ e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps, a store is slow.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
 
+.PHONY: memory-limit
+memory-limit: MEMORY_TIME ?= 10m
+memory-limit: build ## Load stores of 512 MiB each for MEMORY_TIME (10m), in cgroups if it can make them.
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_MEMORY_TIME=$(MEMORY_TIME) E2E_MEMORY_FLAGS='$(BENCH_FLAGS)' \
+		$(GO) test -count=1 -v -timeout 0 -run MemoryLimit ./tools/e2e
+
 two-releases: build ## Upgrade clusters of the commit BEFORE (the last release) under load, in every order, and back.
 	before=$$(scripts/build-commit $(BEFORE)) && MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
 		$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e

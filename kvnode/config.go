@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -40,6 +41,9 @@ type Config struct {
 	// RetainBytes bounds the log entries kept for followers to catch up from:
 	// 256 MiB. The files in RaftLogDir take up to twice as much and 64 MiB.
 	RetainBytes int64
+	// RequestBytes bounds unanswered requests, and separately the large responses that routers
+	// have not read: 256 MiB.
+	RequestBytes int64
 	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots: 64 MiB.
 	SnapshotBytesPerSecond int64
 	// NoSleep disables the quiescing of idle groups. All nodes of a cluster should agree.
@@ -78,6 +82,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.RetainBytes == 0 {
 		c.RetainBytes = 256 << 20
+	}
+	if c.RequestBytes == 0 {
+		c.RequestBytes = 256 << 20
 	}
 	if c.StopTimeout == 0 {
 		c.StopTimeout = 4 * time.Second
@@ -125,6 +132,5 @@ func (c *Config) raftLogDir(disk bool, cluster ident.ClusterID, store ident.Stor
 	return segment.DefaultPath(cluster, store)
 }
 
-// segmentBytes is the budget of the log files: the retained entries, as much again for
-// obsolete entries in old files, and slack.
-func (c *Config) segmentBytes() int64 { return 2*c.RetainBytes + 64<<20 }
+// segmentBytes is the budget of the log files.
+func (c *Config) segmentBytes() int64 { return int64(memory.LogFiles(memory.Size(c.RetainBytes))) }

@@ -105,11 +105,14 @@ func (n *Node) openSegments() error {
 	return err
 }
 
+// WorkerLogBytes is the share of RetainBytes that a worker needs for the largest entries.
+const WorkerLogBytes = 8 << 20
+
 func (n *Node) workers() int {
 	if n.config.Workers > 0 {
 		return n.config.Workers
 	}
-	return max(1, runtime.GOMAXPROCS(0)/2)
+	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
 func (n *Node) openStore() error {
@@ -132,6 +135,7 @@ func (n *Node) openStore() error {
 		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.checkDataLoss(),
 		Leases: n.local.Leases(), QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.config.Readers, RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
+		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4,
 		Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {

@@ -201,7 +201,7 @@ func (n *Node) listenAndServe() {
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.transport.Register(n.hops)
-	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n, unsent: budget.Budget{Max: maxUnsentBytes}})
+	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n, unsent: budget.Budget{Max: n.config.RequestBytes}})
 	n.server = grpc.NewServer(n.hops.WrapCredentials(creds))
 	grpc_health_v1.RegisterHealthServer(n.server, n.health)
 	reflection.Register(n.server)

@@ -5,12 +5,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// maxUnsentBytes bounds the large responses that routers have not read yet.
-	maxUnsentBytes = 256 << 20
-	// unsentRetryMS is how long a router waits before it retries.
-	unsentRetryMS = 20
-)
+// unsentRetryMS is how long a router waits before it retries.
+const unsentRetryMS = 20
 
 // admit charges a response to the budget, and refuses a read that does not fit. A
 // write has taken effect, so its response always passes.

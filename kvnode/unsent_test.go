@@ -9,6 +9,7 @@ import (
 
 // Routers that do not read their responses are refused until they catch up.
 func TestUnsentResponsesAreBounded(t *testing.T) {
+	const maxUnsentBytes = 256 << 20
 	u := &budget.Budget{Max: maxUnsentBytes}
 	value := make([]byte, 4<<20)
 	get := func() *kvpb.Response {

@@ -52,6 +52,8 @@ type Config struct {
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. Default 10,000.
 	HTTPMaxClients int
+	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. Default 256 MiB.
+	HTTPMaxBodyBytes int64
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
 	// MetricsReach says from where metrics and profiles can be read.

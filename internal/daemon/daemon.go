@@ -1,5 +1,5 @@
 // Package daemon holds what all servers share: common flags, logging, pid file and signals
-// (daemon.go), addresses (network.go, metrics.go) and runtime tuning (reexec.go, garbage.go).
+// (daemon.go), addresses (network.go, metrics.go) and runtime tuning (reexec.go, garbage.go, memory.go).
 package daemon
 
 import (
@@ -19,6 +19,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/flagconfig"
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/internal/sched"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
@@ -39,6 +40,8 @@ type Daemon struct {
 	Flags func(*pflag.FlagSet)
 	// Addresses are checked before Start.
 	Addresses Addresses
+	// Memory is divided before Start.
+	Memory Memory
 	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
 }
@@ -76,6 +79,7 @@ type options struct {
 	printConfig         bool
 	tlsClientAuth       string
 	pidFile             string
+	memory              memory.Size
 	cores               uint
 	logLevel, logFormat string
 	timerSlack          time.Duration
@@ -118,8 +122,9 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
+	f.Var(&o.memory, "memory", "`size` that this process may use, such as 2GiB; caches and buffers follow from it (default the container's limit, else the machine's memory)")
 	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
-	f.Uint64Var(&o.gcHeadroomBytes, "gc-headroom-bytes", 32<<20, "`bytes` that a small heap may grow by between garbage collections; 0 or $GOGC turns it off")
+	f.Uint64Var(&o.gcHeadroomBytes, "gc-headroom-bytes", 16<<20, "`bytes` that a small heap may grow by between garbage collections; 0 or $GOGC turns it off")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
 	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
@@ -139,6 +144,9 @@ func (o *options) run(cmd *cobra.Command, d Daemon) error {
 	if err := d.Addresses.check(flags, log); err != nil {
 		return err
 	}
+	if err := d.Memory.check(o.memory); err != nil {
+		return err
+	}
 	o.common.MetricsReach.AlsoLoopback = d.Addresses.placeMetrics(flags)
 	if o.printConfig {
 		o.config.Log(log)
@@ -151,6 +159,7 @@ func (o *options) run(cmd *cobra.Command, d Daemon) error {
 		return err
 	}
 	o.config.Log(log)
+	d.Memory.apply(o.memory, log)
 	// After tune: a signal caught before the program is re-executed would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // later signals have their usual effect

@@ -5,6 +5,7 @@ package main
 import (
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/daemon"
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/kvnode"
 	"github.com/miruvor/miruvor/kvnode/rocks"
@@ -21,6 +22,7 @@ func main() {
 			Listen: []string{"addr", "metrics-addr"},
 			Dial:   map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},
 		},
+		Memory: daemon.Memory{Min: memory.MinStore, Divide: o.divide},
 		Start: func(c daemon.Common) (daemon.Runner, error) {
 			o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
 			o.config.OpenEngine = o.openEngine

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/kvnode"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard"
@@ -29,6 +30,19 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 	return e, metrics.Register(e.Collector())
 }
 
+// divide sets the budgets that no flag has set.
+func (o *options) divide(total memory.Size) memory.Plan {
+	c, r := &o.config, &o.rocks
+	s := memory.Store{
+		BlockCache: memory.Size(r.BlockCacheBytes), ValueCache: memory.Size(r.HotBytes), Memtables: memory.Size(r.DBWriteBufferBytes),
+		Log: memory.Size(c.RetainBytes), MinLog: memory.Size(c.Workers) * kvnode.WorkerLogBytes,
+	}
+	plan := s.Divide(total)
+	r.BlockCacheBytes, r.HotBytes, r.DBWriteBufferBytes = uint64(s.BlockCache), uint64(s.ValueCache), uint64(s.Memtables)
+	c.RetainBytes, c.RequestBytes = int64(s.Log), int64(s.Requests)
+	return plan
+}
+
 func (o *options) flags(f *pflag.FlagSet) {
 	c := &o.config
 	f.StringVar(&c.DataDir, "data-dir", "", "`directory` of the data and the node's identity (required)")
@@ -37,14 +51,15 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7611", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringSliceVar(&c.PDs, "pd", []string{"127.0.0.1:7510"}, "`addresses` of the placement drivers, comma-separated")
 	f.StringVar(&c.RaftLogDir, "raft-log-dir", "", "`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
-	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 256<<20, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB")
+	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 0, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB (default 1/16 of --memory, at most 256 MiB)")
 	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 64<<20, "`bytes` per second for all outgoing snapshots")
 	f.BoolVar(&c.NoSleep, "no-sleep", false, "do not quiesce idle shards; use the same value on all nodes")
 	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", 500*time.Millisecond, "stop leading if the clock differs from the median of the reachable nodes by more than this `time`")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")
 	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS by 16 while reads wait for a slow disk")
-	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores)")
-	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 256<<20, "`bytes` of memory for blocks read from disk")
-	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 64<<20, "`bytes` of memory for the read cache, at least 32 MiB")
+	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most one per 8 MiB of --log-retain-bytes)")
+	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 0, "`bytes` of memory for blocks read from disk (default up to 1/4 of --memory)")
+	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 0, "`bytes` of memory for the read cache, at least 32 MiB (default 1/16 of --memory, at most 64 MiB)")
+	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0, "`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default 1/32 of --memory, at most 128 MiB)")
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/daemon"
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/pd"
 	"github.com/miruvor/miruvor/pd/meta"
@@ -26,6 +27,7 @@ func main() {
 				"advertise-addr": address.Dial, "initial-cluster": address.Members, "join": address.Etcd, "etcd-endpoints": address.Etcd,
 			},
 		},
+		Memory: daemon.Memory{Min: memory.MinDriver, Divide: memory.GoOnly},
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
 			c.Insecure = common.Insecure

@@ -46,6 +46,7 @@ that does. Processes started that way are stopped with the rest.`,
 	flags.IntVar(&c.Shards, "shards", 16, "shards of a new cluster")
 	flags.StringVar(&c.RaftLog, "raft-log", "memory", "where the stores of a new cluster keep their Raft logs: memory or disk")
 	flags.BoolVar(&c.ReadsLease, "reads-lease", false, "enable lease reads in a new cluster")
+	flags.Var(&c.Memory, "memory", "memory of all processes together, such as 2GiB (default enough for 1GiB per store, or what is available)")
 	flags.StringVar(&c.DataDir, "data-dir", filepath.Join("data", "playground"), "where data and logs are kept")
 	flags.IntVar(&c.PortBase, "port-base", 7400, "the router's port; all other ports are relative to it")
 	flags.BoolVar(&c.Ephemeral, "ephemeral", false, "use a temporary directory and free ports, remove all at the end")

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/memory"
 )
 
 // Config says what to run. The zero value, with BinDir and Out, is what
@@ -19,6 +21,9 @@ type Config struct {
 	RaftLog string
 	// ReadsLease has the leaders of a new cluster serve reads under leases.
 	ReadsLease bool
+	// Memory is divided among the processes. Default: enough for 1 GiB per store, or what is
+	// available.
+	Memory memory.Size
 	// DataDir keeps data, logs and pid files between runs. Default
 	// data/playground; with Ephemeral a new temporary directory.
 	DataDir string
@@ -51,6 +56,10 @@ func (c Config) withDefaults() Config {
 	if c.Shards == 0 {
 		c.Shards = 16
 	}
+	if c.Memory == 0 {
+		available, _ := memory.Available()
+		c.Memory = c.defaultMemory(available)
+	}
 	if c.PortBase == 0 {
 		c.PortBase = defaultPortBase
 	}
@@ -74,6 +83,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("--shards %d: choose 1 to %d", c.Shards, maxShards)
 	case c.RaftLog != "memory" && c.RaftLog != "disk":
 		return fmt.Errorf("--raft-log %s: choose memory or disk", c.RaftLog)
+	case c.Memory < c.minMemory():
+		return fmt.Errorf("--memory %v: give at least %v, or fewer --stores", c.Memory, c.minMemory())
 	case c.PortBase < 1024 || c.PortBase > 65535-1000:
 		return fmt.Errorf("--port-base %d: choose 1024 to %d, the ports up to %d above it are used", c.PortBase, 65535-1000, 200+10*maxStores+1)
 	}

@@ -8,15 +8,8 @@ import (
 	"strconv"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/memory"
 	"github.com/miruvor/miruvor/tools/internal/proc"
-)
-
-// logRetainBytes is what each store of a playground keeps of its Raft log,
-// less than the default: all of them share one laptop. The log's files take up
-// to twice as much and 64 MiB, and twice that while a store starts.
-const (
-	logRetainBytes = 64 << 20
-	logStartBytes  = 2 * (2*logRetainBytes + 64<<20)
 )
 
 // node is one process of the plan.
@@ -70,7 +63,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 
 	addrs := []string{p.allocate(110), p.allocate(111), p.allocate(112), p.allocate(113)}
 	made.pd = made.node(c, "placement driver", "pd-1", "miruvor-pd", addrs,
-		"--name=pd-1",
+		"--name=pd-1", c.memoryFlag(memory.MinDriver),
 		"--data-dir="+filepath.Join(dir, "pd-1"),
 		"--addr="+addrs[0], "--etcd-client-addr="+addrs[1], "--etcd-peer-addr="+addrs[2], "--metrics-addr="+addrs[3],
 		fmt.Sprintf("--initial-stores=%d", c.Stores),
@@ -85,7 +78,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 			"--data-dir="+data, "--raft-log-dir="+log,
 			"--addr="+addrs[0], "--metrics-addr="+addrs[1],
 			"--pd="+made.pd.addr,
-			fmt.Sprintf("--log-retain-bytes=%d", logRetainBytes), fmt.Sprintf("--max-replicas=%d", maxShards))
+			c.memoryFlag(memory.MinStore), fmt.Sprintf("--max-replicas=%d", maxShards))
 		store.dataDir, store.raftLogDir = data, log
 		made.stores = append(made.stores, store)
 	}
@@ -93,7 +86,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	addrs = []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)}
 	made.router = made.node(c, "router", "router", "miruvor-router", addrs,
 		"--addr="+addrs[0], "--redis-addr="+addrs[1], "--redis-allow-flush", "--http-addr="+addrs[2],
-		"--metrics-addr="+addrs[3], "--pd="+made.pd.addr)
+		"--metrics-addr="+addrs[3], "--pd="+made.pd.addr, c.memoryFlag(memory.MinRouter))
 	return made, nil
 }
 

@@ -47,7 +47,7 @@ func New(c Config) (*Playground, error) {
 func (p *Playground) prepare(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, "pd-1"))
 	p.reused = err == nil
-	logs, err := raftLogs(dir, p.config.Stores, p.config.RaftLog == "disk")
+	logs, err := raftLogs(dir, p.config.logStartBytes(), p.config.RaftLog == "disk")
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ const (
 
 // raftLogs returns the log directory of a data directory. A new one is in memory, unless space
 // is short or disk logs are configured; then it is beside the data, which is only slower.
-func raftLogs(dir string, stores int, onDisk bool) (string, error) {
+func raftLogs(dir string, needBytes uint64, onDisk bool) (string, error) {
 	known, err := os.ReadFile(filepath.Join(dir, placeFile))
 	if err == nil {
 		return strings.TrimSpace(string(known)), nil
@@ -32,7 +32,7 @@ func raftLogs(dir string, stores int, onDisk bool) (string, error) {
 	memory := filepath.Join("/dev/shm", fmt.Sprintf("miruvor-%d", os.Getuid()))
 	sweep(memory)
 	place := filepath.Join(memory, "playground-"+randomName())
-	if onDisk || !roomy("/dev/shm", uint64(stores)*logStartBytes) {
+	if onDisk || !roomy("/dev/shm", needBytes) {
 		place = filepath.Join(dir, "raft-logs.d")
 	}
 	if err := os.MkdirAll(place, 0o700); err != nil {

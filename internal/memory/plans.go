@@ -1,0 +1,107 @@
+package memory
+
+import "cmp"
+
+// The least memory of each daemon. With less, its buffers would not hold the largest requests.
+const (
+	MinStore  Size = 512 * MiB
+	MinRouter Size = 256 * MiB
+	MinDriver Size = 128 * MiB
+)
+
+// Plan is what a process will use at most.
+type Plan struct {
+	// Go is the soft limit of the Go runtime.
+	Go Size
+	// Outside lists the memory that the Go runtime does not manage.
+	Outside []Part
+	// Within lists the budgets that count towards Go.
+	Within []Part
+}
+
+// Part is one use of memory.
+type Part struct {
+	Name string
+	Size Size
+}
+
+// Total is the sum of the plan.
+func (p Plan) Total() Size {
+	total := p.Go
+	for _, part := range p.Outside {
+		total += part.Size
+	}
+	return total
+}
+
+// program covers code, thread stacks, sockets and the buffers of compactions.
+const program = 48 * MiB
+
+// Store holds the budgets of a store.
+type Store struct {
+	BlockCache, ValueCache, Memtables Size
+	// Log bounds the retained entries. They are in the Go heap, and again in the log's files.
+	Log Size
+	// MinLog raises the default of Log.
+	MinLog Size
+	// Requests bounds unanswered requests, and separately unsent responses.
+	Requests Size
+}
+
+// Divide sets the budgets that are zero. The block cache shrinks to make room for those that
+// are set already.
+func (s *Store) Divide(total Size) Plan {
+	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
+	s.Memtables = cmp.Or(s.Memtables, fraction(total, 32, 32, 128))
+	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
+	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
+	p := Plan{
+		// A log may exceed its budget during a snapshot, and the collector needs room.
+		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests),
+		Outside: []Part{
+			{"program", program},
+			{"log_files", LogFiles(s.Log)},
+			{"memtables", 2 * s.Memtables}, // as much again waits for a flush
+			{"value_cache", s.ValueCache},
+		},
+		Within: []Part{{"log_entries", s.Log}, {"requests", s.Requests}},
+	}
+	pageCache := total / 16
+	s.BlockCache = cmp.Or(s.BlockCache, max(8*MiB, wholeMiB(min(total/4, total-p.Total()-pageCache))))
+	p.Outside = append(p.Outside, Part{"block_cache", s.BlockCache})
+	return p
+}
+
+// LogFiles is the budget of a store's log files: the retained entries, as much again for
+// obsolete entries in old files, and slack.
+func LogFiles(retained Size) Size { return 2*retained + 64*MiB }
+
+// Router holds the budgets of a router.
+type Router struct{ Requests, Responses, Redis, HTTP, ScanWindow Size }
+
+// Divide sets the budgets that are zero.
+func (r *Router) Divide(total Size) Plan {
+	var buffers Size
+	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
+		*b = cmp.Or(*b, fraction(total, 8, 32, 256))
+		buffers += *b
+	}
+	r.ScanWindow = cmp.Or(r.ScanWindow, fraction(total, 256, 1, 8))
+	p := GoOnly(total)
+	p.Go = max(p.Go, buffers)
+	p.Within = []Part{{"requests", r.Requests}, {"responses", r.Responses}, {"redis", r.Redis}, {"http", r.HTTP}, {"scan_window", r.ScanWindow}}
+	return p
+}
+
+// GoOnly is the plan of a process without caches outside the Go runtime. It leaves a tenth
+// unused, because Go's limit is soft.
+func GoOnly(total Size) Plan {
+	return Plan{Go: wholeMiB(total - total/10 - program), Outside: []Part{{"program", program}}}
+}
+
+// fraction returns total/divisor in whole MiB, within bounds.
+func fraction(total, divisor, minMiB, maxMiB Size) Size {
+	return max(min(total/divisor/MiB, maxMiB), minMiB) * MiB
+}
+
+func wholeMiB(s Size) Size { return s / MiB * MiB }

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"github.com/miruvor/miruvor/internal/daemon"
+	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/router"
+)
+
+func memoryOf(c *router.Config) daemon.Memory {
+	return daemon.Memory{Min: memory.MinRouter, Divide: func(total memory.Size) memory.Plan { return divide(total, c) }}
+}
+
+// divide sets the budgets that no flag has set.
+func divide(total memory.Size, c *router.Config) memory.Plan {
+	r := memory.Router{
+		Requests: memory.Size(c.MaxInflightBytes), Responses: memory.Size(c.MaxHeldBytes),
+		Redis: memory.Size(c.RedisMaxHeldBytes), ScanWindow: memory.Size(c.ScanWindowBytes),
+	}
+	plan := r.Divide(total)
+	c.MaxInflightBytes, c.MaxHeldBytes = int64(r.Requests), int64(r.Responses)
+	c.RedisMaxHeldBytes, c.HTTPMaxBodyBytes, c.ScanWindowBytes = int64(r.Redis), int64(r.HTTP), int(r.ScanWindow)
+	return plan
+}

@@ -1,0 +1,29 @@
+package playground
+
+import "github.com/miruvor/miruvor/internal/memory"
+
+// minMemory is the sum of the least memory of all processes.
+func (c Config) minMemory() memory.Size {
+	return memory.Size(c.Stores)*memory.MinStore + memory.MinRouter + memory.MinDriver
+}
+
+// defaultMemory leaves most of a large machine to its other programs. On a small machine it
+// exceeds what is available: a playground without heavy load uses far less.
+func (c Config) defaultMemory(available memory.Size) memory.Size {
+	const extra = 512 * memory.MiB // per process
+	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.Stores+2)*extra))
+}
+
+// memoryOf gives a process its minimum and an equal share of the rest.
+func (c Config) memoryOf(least memory.Size) memory.Size {
+	return least + (c.Memory-c.minMemory())/memory.Size(c.Stores+2)/memory.MiB*memory.MiB
+}
+
+func (c Config) memoryFlag(least memory.Size) string { return "--memory=" + c.memoryOf(least).String() }
+
+// logStartBytes is the room that the Raft logs of all stores need during a start.
+func (c Config) logStartBytes() uint64 {
+	var s memory.Store
+	s.Divide(c.memoryOf(memory.MinStore))
+	return uint64(c.Stores) * 2 * uint64(memory.LogFiles(s.Log))
+}
