@@ -84,6 +84,13 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
+// Apply computes a call for a client that does it by a read and a write. before and after are what
+// a read of the key shows, without a version.
+func Apply(before Output, in Input) (after, out Output) {
+	next, out := apply(state{found: before.Held, value: before.Value}, in)
+	return next.shown(), out
+}
+
 // apply returns a call's effect on a key and its output, without the version.
 func apply(s state, in Input) (state, Output) {
 	done := Output{Held: true}

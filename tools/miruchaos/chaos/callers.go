@@ -72,12 +72,16 @@ func (g *callerGroup) stop() {
 	}
 }
 
-// call makes one random call after another until ctx ends.
+// call makes one random call after another until ctx ends, a third of them as transactions.
 func (g *callerGroup) call(ctx context.Context, d protocols.Client, r *rand.Rand, caller int) {
-	last := memory{}
+	last, transactional := memory{}, protocols.Transactional(d)
 	for ctx.Err() == nil {
 		in := g.draw(r, d, last)
-		out, err := g.do(d, caller, in)
+		var via history.Client = d
+		if len(transactional) > 0 && r.IntN(3) == 0 {
+			via = transactional[r.IntN(len(transactional))]
+		}
+		out, err := g.do(via, caller, in)
 		last.note(in, out, err)
 		time.Sleep(time.Duration(5+r.IntN(10)) * time.Millisecond) // or its keys' histories grow too long to judge
 	}
@@ -94,7 +98,7 @@ func (g *callerGroup) hammer(ctx context.Context, d protocols.Client, caller int
 }
 
 // do completes a call even if the workload stops meanwhile.
-func (g *callerGroup) do(d protocols.Client, caller int, in history.Input) (history.Output, error) {
+func (g *callerGroup) do(d history.Client, caller int, in history.Input) (history.Output, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	return g.history.Do(ctx, d, caller, in)

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,7 +45,9 @@ func Run(ctx context.Context, c Config) error {
 		if sum[protocol].Acknowledged == 0 {
 			return fmt.Errorf("no write by %s was acknowledged in %s, so the protocol was not tested", protocol, plural.Of(c.Rounds, "round"))
 		}
-		fmt.Fprintf(c.Out, "by %s: %v\n", protocol, counts{protocol: sum[protocol]}.all())
+	}
+	for _, name := range slices.Sorted(maps.Keys(sum)) {
+		fmt.Fprintf(c.Out, "by %s: %v\n", name, counts{name: sum[name]}.all())
 	}
 	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
 	return nil

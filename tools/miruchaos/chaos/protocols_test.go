@@ -55,9 +55,13 @@ func TestEndToEndAllProtocolsSeeTheSameData(t *testing.T) {
 		if !d.Can(in.Call) {
 			continue
 		}
-		out, err := h.Do(t.Context(), d, 0, in)
+		var via history.Client = d
+		if all := protocols.Transactional(d); len(all) > 0 && r.IntN(8) == 0 {
+			via = all[r.IntN(len(all))]
+		}
+		out, err := h.Do(t.Context(), via, 0, in)
 		if err != nil {
-			t.Fatalf("%v by %s: %v", in, d.Name(), err)
+			t.Fatalf("%v by %s: %v", in, via.Name(), err)
 		}
 		switch {
 		case in.Call == history.Read:
