@@ -41,6 +41,8 @@ type batch struct {
 	flush  func() // sends the answers that have been gathered
 	slow   func(cmd *command, key []byte, took time.Duration)
 	seed   maphash.Seed
+	// observe, if set, sees each answer before its reply is written.
+	observe func(key []byte, answer *kvpb.Response)
 
 	calls []call
 	refs  []ref
@@ -261,7 +263,11 @@ func (b *batch) execute(w *writer) {
 		c := &b.calls[i]
 		answers := b.answers[:0]
 		for range c.refs {
-			answers = append(answers, b.await(b.refs[at]))
+			answer := b.await(b.refs[at])
+			if b.observe != nil {
+				b.observe(b.refs[at].slot.key, answer)
+			}
+			answers = append(answers, answer)
 			at++
 		}
 		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow

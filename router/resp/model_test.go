@@ -212,7 +212,7 @@ func (m *model) increment(r *kvpb.IncrementRequest) *kvpb.Response {
 		return refuse(kvpb.Reason_REASON_OVERFLOW, "")
 	}
 	m.set(string(r.Key), strconv.AppendInt(nil, sum, 10), old.expiry)
-	return &kvpb.Response{Answer: &kvpb.Response_Increment{Increment: &kvpb.IncrementResponse{Value: sum}}}
+	return &kvpb.Response{Answer: &kvpb.Response_Increment{Increment: &kvpb.IncrementResponse{Value: sum, Version: m.version}}}
 }
 
 func (m *model) incrementFloat(r *kvpb.IncrementFloatRequest) *kvpb.Response {

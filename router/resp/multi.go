@@ -8,17 +8,18 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
-// transaction is what a connection has collected for its next EXEC (T6). It changes when a
-// command is parsed, never when a reply is written, so the batching of a pipeline has no effect.
+// transaction is what a connection has collected for its next EXEC (T6). Replies that change it
+// are written before MULTI is parsed, so the batching of a pipeline has no effect.
 type transaction struct {
 	open    bool // between MULTI and EXEC
 	aborted bool // a command could not be queued
 	queue   []invocation
 
 	watched   map[string]*kvpb.Compare
-	watchLost bool // a WATCH failed, so EXEC cannot tell whether its keys changed
+	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // of queue and watched, charged to the budget
 }
@@ -60,6 +61,9 @@ func runMulti(c *conn, q request) {
 	if c.tx.open {
 		c.add(nil, fails("ERR MULTI calls can not be nested"), q.bytes)
 		return
+	}
+	if c.batch.observe != nil {
+		c.executeBatch()
 	}
 	c.tx.open = true
 	c.add(nil, replyOK, q.bytes)
@@ -114,8 +118,22 @@ func (c *conn) watch(keys [][]byte, answers []*kvpb.Response) (errText string) {
 			return errText
 		}
 		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), answers[i].GetGet())
+		if !answers[i].GetGet().GetFound() {
+			c.batch.observe = c.noticeCreation
+		}
 	}
 	return ""
+}
+
+// noticeCreation fails the next EXEC if an answer shows a key that WATCH found missing. Absence has
+// no version: if the key were deleted again, EXEC would commit what the client derived from it.
+func (c *conn) noticeCreation(key []byte, answer *kvpb.Response) {
+	if !c.tx.watched[string(key)].GetCondition().GetAbsent() {
+		return
+	}
+	if r := write.ResultOf(answer); answer.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0 {
+		c.tx.watchLost = true
+	}
 }
 
 func runUnwatch(c *conn, w *writer, _ [][]byte) {
@@ -163,7 +181,7 @@ func (c *conn) growTransaction(n int) (errText string) {
 // endTransaction drops the queued commands and the watched keys.
 func (c *conn) endTransaction() {
 	c.server.budget.Release(budget.Cost(c.tx.bytes))
-	c.tx = transaction{}
+	c.tx, c.batch.observe = transaction{}, nil
 }
 
 func replyOK(w *writer, _ []*kvpb.Response) { w.ok() }
