@@ -28,6 +28,9 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			want := storedRecords(t, dir)
 			c.expectOnEveryReplica(want)
 			expectText(t, c.ctl("config", "get", "store.down-after"), "47m")
+			if c.featureLevel().Level >= 3 {
+				expectText(t, c.ctl("user", "ls"), "stored-user", "stored-role")
+			}
 
 			want = c.addSamples(want, "opened")
 			c.terminate()

@@ -92,11 +92,16 @@ func (p *process) listenOn(host string) {
 }
 
 // ageData leaves the traces of a long life: table files and write-ahead logs,
-// moved replicas, a drained store, a changed setting, and keys about to expire.
+// moved replicas, a drained store, a changed setting, a user, and keys about to expire.
 // Store 1 gets its replicas back after keys that it once held were deleted.
 func (c *cluster) ageData() {
 	c.t.Helper()
 	c.ctl("config", "set", "store.down-after", "47m")
+	if c.featureLevel().Level >= 3 {
+		c.ctl("role", "add", "stored-role")
+		c.ctl("role", "grant", "stored-role", "read,write", samplePrefix)
+		c.ctl("user", "add", "stored-user", "--role", "stored-role", "--no-password")
+	}
 	c.writeSamples("first")
 	c.writeLaterSamples("first")
 	c.writeSamples("doomed")
