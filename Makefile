@@ -76,7 +76,8 @@ build: deps ## Build every binary into bin/.
 	@mkdir -p bin
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ $(MAINS)
 
-install: build ## Install programs, units, man pages and completion below PREFIX (/usr/local).
+# sudo often hides go; then the binaries of an earlier `make build` are installed.
+install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man pages and completion below PREFIX (/usr/local).
 	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
 
 dist: deps $(NFPM) ## Build a Debian package and a tarball with static binaries into dist/.
