@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -76,6 +77,16 @@ func TestConcurrentChangesReachRoutersAndTheNextLeader(t *testing.T) {
 	if err != nil || len(stored.Users) != 9 || stored.Users[0].Passwords[0].Hash != nil {
 		t.Errorf("the next leader shows %v, %v", stored, err)
 	}
+}
+
+func TestANewStoreMayViewAProtectedClusterButNotChangeIt(t *testing.T) {
+	p := startOn(t, member.Client(t), protected(t))
+	store, _ := client.Open([]string{p.Addr()}, client.Options{Member: "a new store"})
+	defer store.Close()
+	if _, err := store.ClusterStatus(patient(t)); err != nil {
+		t.Error(err)
+	}
+	wantError(t, store.Placement().RaiseLevel(patient(t)), "authentication required")
 }
 
 func TestAnOlderRouterCannotServeAProtectedCluster(t *testing.T) {

@@ -110,6 +110,7 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return principal{}, s.notLeader()
 	}
 	policy, p := t.policy.Load(), principal{origin: s.originOf(ctx), method: method}
+	// A starting store checks its flags against the cluster's settings.
 	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
 	switch {
 	case wanted == forProcesses && policy.Enabled() && !p.Trusted:

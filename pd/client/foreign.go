@@ -45,7 +45,7 @@ func CallerOf(ctx context.Context) (c Caller) {
 
 // Outgoing adds the caller to the metadata of outgoing calls.
 func (c Caller) Outgoing(ctx context.Context) context.Context {
-	if c.Cluster == 0 {
+	if c == (Caller{}) {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, clusterKey, c.Cluster.String(), memberKey, c.Member)

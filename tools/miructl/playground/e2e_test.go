@@ -120,10 +120,15 @@ func TestEndToEndDataOutlivesThePlayground(t *testing.T) {
 
 	first := startPlayground(t, args...)
 	first.run(t, "kv", "put", "hello", "again")
+	// The second playground does not know this password.
+	password := filepath.Join(t.TempDir(), "password")
+	os.WriteFile(password, []byte("secret"), 0o600)
+	first.run(t, "user", "add", "admin", "--role", "admin", "--new-password-file", password)
+	first.run(t, "auth", "enable", "--password-file", password)
 	first.interrupt(t)
 
 	second := startPlayground(t, args...)
-	if got := second.run(t, "kv", "get", "hello"); got != "again\n" {
+	if got := second.run(t, "kv", "get", "hello", "--password-file", password); got != "again\n" {
 		t.Errorf("hello holds %q", got)
 	}
 	if !strings.Contains(second.out.String(), "from an earlier run") {

@@ -30,6 +30,13 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 	var last error
 	err := p.await(ctx, func() (bool, string) {
 		last = writeFirstKeys(ctx, p.plan.router.addr)
+		switch kvpb.DetailOf(last).GetReason() {
+		case kvpb.Reason_REASON_UNAUTHENTICATED, kvpb.Reason_REASON_PERMISSION_DENIED:
+			p.say("Authentication is enabled, so the examples need credentials. `miructl auth reset-admin` replaces a lost password.")
+			last = nil
+		case kvpb.Reason_REASON_QUOTA_EXCEEDED:
+			last = nil // the router serves, and an earlier run has written the keys
+		}
 		return last == nil || errors.Is(last, errMisread), fmt.Sprintf("the first keys could not be written and read back: %v", last)
 	})
 	return cmp.Or(err, last)

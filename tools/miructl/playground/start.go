@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -24,6 +25,8 @@ func (p *Playground) startCluster(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
+	// Authentication may have been enabled in an earlier run.
+	ctx = pdclient.OnBehalfOf(ctx, tlsconfig.NodeName, "playground")
 
 	p.say("Starting a placement driver, %s and a router; logs in %s", stores(len(p.plan.stores)), p.plan.logDir())
 	p.rotateLogs()
