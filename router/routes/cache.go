@@ -46,6 +46,9 @@ func (c *Cache) Cluster() ident.ClusterID {
 	return 0
 }
 
+// errNoTable is normal in a new cluster, whose first full update has no shards.
+var errNoTable = errors.New("the placement driver sent changes before a table")
+
 // Watch follows the source until ctx ends. It calls learned with each new table, from one
 // goroutine.
 func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), log *slog.Logger) {
@@ -56,7 +59,9 @@ func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), lo
 		if ctx.Err() != nil {
 			return
 		}
-		log.Warn("restarting the route watch", "cause", err)
+		if !errors.Is(err, errNoTable) {
+			log.Warn("restarting the route watch", "cause", err)
+		}
 		wait(ctx, pause.NextBackOff())
 	}
 }
@@ -88,7 +93,7 @@ func (c *Cache) Apply(u *pdpb.RouteUpdate) error {
 	defer c.mu.Unlock()
 	table := c.table.Load()
 	if table == nil && !u.Full {
-		return errors.New("the placement driver sent changes before a table")
+		return errNoTable
 	}
 	next, err := table.with(u, time.Now())
 	c.reject = err
