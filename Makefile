@@ -64,7 +64,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build install dist package-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
+.PHONY: help deps build install dist package-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-scripts bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -157,6 +157,9 @@ bench-sweep: build ## Show how cost grows with callers, shards, values and keys.
 
 bench-scan: build ## Scan BENCH_KEYS (5,000,000) keys by each protocol and watch the router's memory; needs 2 GB in TMPDIR.
 	bin/miruload scan --keys $(BENCH_KEYS) $(BENCH_FLAGS)
+
+bench-scripts: build ## Measure EVAL and MULTI beside Redis.
+	bin/miruload scripts $(BENCH_FLAGS)
 
 bench-failover: build ## Kill the leader 100 times under load, then stop it as often.
 	bin/miruload failover --dir bench/killed $(BENCH_FLAGS)
