@@ -69,6 +69,13 @@ func (c call) assign(object, key, v lua.LValue) {
 	c.fail("loop in settable")
 }
 
+// scalarMetatable gives the errors of nil, booleans and numbers the wording of Lua.
+var scalarMetatable = library(functions{"__call": unfit("call"), "__len": unfit("get length of"), "__unm": unfit("perform arithmetic on")})
+
+func unfit(verb string) func(call) int {
+	return func(c call) int { c.fail("attempt to %s a %s value", verb, c.Get(1).Type()); return 0 }
+}
+
 // stringMetatable also takes over arithmetic on strings, where the virtual
 // machine would read "010" as 8.
 func stringMetatable(methods lua.LValue) *lua.LTable {

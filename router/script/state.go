@@ -94,6 +94,9 @@ func (s *state) addThread() {
 	})
 	thread.Env, thread.G.Global = s.globals, s.globals
 	thread.SetMetatable(lua.LString(""), s.engine.stringMeta)
+	for _, v := range []lua.LValue{lua.LNil, lua.LTrue, lua.LNumber(0)} {
+		thread.SetMetatable(v, scalarMetatable)
+	}
 	thread.SetContext(&threadContext{context.Background(), s, stackOf(thread), minStackSlots})
 	s.threads = append(s.threads, thread)
 }
