@@ -32,7 +32,7 @@ func Transactions(seed uint64, n int) []Step {
 		case 2, 3, 4:
 			steps = append(steps, eval(r))
 		case 5:
-			steps = append(steps, oddity(r))
+			steps = append(steps, oddity(r), renaming(r))
 		default: // what was committed
 			key := tagged(r)
 			steps = append(steps, words("get "+key), words("pttl "+key))
@@ -91,6 +91,9 @@ func eval(r *rand.Rand) Step {
 
 // onOneTag draws a command on keys, and moves it to the tagged keys.
 func onOneTag(r *rand.Rand) Step {
+	if r.IntN(10) == 0 {
+		return renaming(r)
+	}
 	for {
 		s := step(r)
 		if s.Pause || len(s.Args) < 2 || !slices.Contains(slices.Concat(plainKeys, taggedKeys), s.Args[1]) || !repeatable(s.Args) {
@@ -108,6 +111,11 @@ func onOneTag(r *rand.Rand) Step {
 	}
 }
 
+func renaming(r *rand.Rand) Step {
+	form := one(r, []string{"rename %s %s", "renamenx %s %s", "copy %s %s", "copy %s %s db 0 REPLACE", "copy %s %s db", "copy %s %s db x"})
+	return words(fmt.Sprintf(form, tagged(r), tagged(r)))
+}
+
 // repeatable excludes numbers that Lua cannot hold, and comparisons of TTLs that depend on
 // whether a millisecond has passed.
 func repeatable(args []string) bool {
@@ -123,7 +131,7 @@ func oddity(r *rand.Rand) Step {
 		"script exists x " + runAllSHA, "script load return(1)", "evalsha x 9", "evalsha " + runAllSHA + " 9", "eval return(1) -1", "eval return(1) x",
 		"eval redis.call('set',KEYS[1],'x')redis.call('incr',KEYS[1]) 1 {tag}a", "eval return(#redis.call('time')) 0", "eval return(KEYS) 2 a b",
 		"command getkeys eval x 2 a b c", "command getkeys evalsha x 0", "client no-evict off", "client no-evict x", "client reply on", "client reply x",
-		"slowlog reset", "slowlog get 0", "slowlog get -2", "slowlog get 1 2", "slowlog len 1",
+		"function flush", "function list", "slowlog reset", "slowlog get 0", "slowlog get -2", "slowlog get 1 2", "slowlog len 1",
 	}))
 }
 

@@ -213,6 +213,8 @@ func (c *conn) plan(cmd *command, q request) {
 	}
 	if c.planner.refusal != "" {
 		r, c.planner.asked = fails(c.planner.refusal), nil
+	} else if cmd.needsJob {
+		c.planner.asked, r = c.stepAsJob(cmd.keysOf(q.args), step{asked: c.planner.asked, reply: r})
 	}
 	c.add(c.planner.asked, r, q.bytes)
 	c.planner.reset()

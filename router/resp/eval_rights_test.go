@@ -26,8 +26,9 @@ func TestScriptsAndTransactionsNeedTheRightsForEachKey(t *testing.T) {
 	exchange(t, c, call+"incr {t}own; "+call+"get {t}public", ":1 5")
 	for _, denied := range []string{
 		"get {t}secret", "exists {t}secret", "incr {t}public", "mset {t}own 9 {t}public 9", "msetnx {t}own2 9 {t}new 9",
-		"delex {t}public ifne 1", "slowlog get",
+		"delex {t}public ifne 1", "slowlog get", "copy {t}secret {t}own2", "rename {t}public {t}own2", "rename {t}own {t}public",
 	} {
+		exchange(t, c, denied, "-NOPERM")
 		exchange(t, c, call+denied, "-NOPERM")
 		exchange(t, c, "multi; "+call+denied+"; exec", "+OK +QUEUED *1 -NOPERM")
 		exchange(t, c, "multi; incr {t}own; "+denied+"; exec", "+OK +QUEUED -NOPERM -EXECABORT")

@@ -80,7 +80,7 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 			if a.certain == nil {
 				x.keys = append(x.keys, a.key)
 			}
-			x.needJob = x.needJob || a.request.GetBatchWrite() != nil || a.request.GetTxn() != nil
+			x.needJob = x.needJob || in.cmd.needsJob || a.request.GetBatchWrite() != nil || a.request.GetTxn() != nil
 		}
 	case in.cmd.keys == countedKeys:
 		call, errText := c.parseEval(in)

@@ -17,7 +17,7 @@ const (
 
 var errJobReplyTooLarge = script.Error(fmt.Sprintf("ERR the replies have more than %d bytes; nothing was written: ask for less", maxJobReplyBytes))
 
-// job is an EVAL or EXEC that runs as an optimistic transaction (T8). From start until the
+// job is an EVAL, EXEC, RENAME or COPY that runs as an optimistic transaction (T8). From start until the
 // response a goroutine of the runner owns it, before and after that the connection's.
 type job struct {
 	conn *conn
@@ -53,6 +53,11 @@ func (c *conn) planJob(keys [][]byte, body func(*job) error, committed reply) ([
 	}
 }
 
+// stepAsJob plans a single command as a job.
+func (c *conn) stepAsJob(keys [][]byte, s step) ([]keyRequest, reply) {
+	return c.planJob(keys, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.answers) })
+}
+
 func (j *job) start(respond func(*kvpb.Response)) {
 	j.conn.server.runner.Submit(&optimistic.Job{
 		Keys: j.keys,
@@ -85,6 +90,9 @@ func (j *job) answer(s *step) (size int, err error) {
 	s.answers = s.answers[:0]
 	for _, a := range s.asked {
 		answer := a.certain
+		if a.derive != nil {
+			a.request = a.derive(s.answers)
+		}
 		if answer == nil {
 			if answer, err = j.tx.Do(a.request); err != nil {
 				return 0, err

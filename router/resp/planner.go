@@ -41,6 +41,9 @@ type keyRequest struct {
 	wholeTag bool           // a transaction or job, which may use any key with the tag of key
 	job      *job           // instead of a request
 	certain  *kvpb.Response // the answer, if it is known without asking
+	// derive makes a job's request from the answers to the command's earlier ones.
+	// request then serves only to check rights.
+	derive func(earlier []*kvpb.Response) *kvpb.Request
 }
 
 // fails is the plan of a command that asks for nothing.

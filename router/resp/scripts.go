@@ -35,6 +35,28 @@ func scriptCommand() command {
 	}
 }
 
+// functionCommand answers like a Redis without functions. Test harnesses flush them to reset a server.
+func functionCommand() command {
+	subs := []command{
+		{
+			name: "flush", arity: -2, flags: "write noscript", tips: "request_policy:all_shards response_policy:all_succeeded",
+			summary: "Do nothing", local: func(_ *conn, w *writer, _ [][]byte) { w.ok() },
+		},
+		{
+			name: "list", arity: -2, flags: "noscript", tips: "nondeterministic_output_order",
+			summary: "Get an empty list", local: func(_ *conn, w *writer, _ [][]byte) { w.array(0) },
+		},
+		{name: "help", arity: 2, flags: "loading stale", summary: "List the subcommands", local: help("FUNCTION",
+			"FLUSH", "Do nothing.", "LIST", "Get an empty list. Functions are not supported: use SCRIPT LOAD and EVALSHA.")},
+	}
+	for i := range subs {
+		sub := &subs[i]
+		sub.name, sub.group, sub.categories, sub.since, sub.complexity = "function|"+sub.name, "scripting", "scripting", "7.0.0", "O(1)"
+	}
+	subs[0].categories = "write scripting"
+	return command{name: "function", arity: -2, group: "scripting", since: "7.0.0", complexity: "O(1)", summary: "Report that there are no functions", subs: subs}
+}
+
 func runScriptLoad(c *conn, w *writer, args [][]byte) {
 	s, err := c.server.scripts.add(args[2], true)
 	if err != nil {

@@ -31,6 +31,7 @@ type command struct {
 	solo    bool // a plan that shares its batch with no other command
 	ends    bool // the connection ends behind the answer
 
+	needsJob   bool // a plan with derived requests
 	immediate  bool // runs between MULTI and EXEC too
 	notInMulti bool // cannot be queued
 
@@ -60,9 +61,9 @@ type table struct {
 func newTable() table {
 	t := table{byName: map[string]*command{}}
 	for _, group := range [][]command{
-		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(),
+		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(), renameCommands(),
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
-		conditionalCommands(), evalCommands(), {scriptCommand(), slowLogCommand()},
+		conditionalCommands(), evalCommands(), {scriptCommand(), functionCommand(), slowLogCommand()},
 	} {
 		for i := range group {
 			group[i].classify()

@@ -1,0 +1,97 @@
+package resp
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// renameCommands write what they have read, so they run as jobs.
+func renameCommands() []command {
+	rows := []command{
+		{name: "rename", arity: 3, flags: "write", since: "1.0.0", summary: "Rename a key within its tag", plan: planRename(nil)},
+		{name: "renamenx", arity: 3, flags: "write fast", since: "1.0.0", summary: "Rename a key unless the new name exists", plan: planRename(absent())},
+		{name: "copy", arity: -3, flags: "write denyoom", since: "6.2.0", summary: "Copy a key within its tag", plan: planCopy},
+	}
+	for i := range rows {
+		row := &rows[i]
+		row.keys, row.group, row.categories = keySpec{1, 2, 1}, "generic", "keyspace"
+		row.complexity, row.needsJob = "O(N) where N is the size of the value", true
+	}
+	return rows
+}
+
+func planRename(condition *kvpb.Condition) func(*planner, [][]byte) reply {
+	return func(p *planner, args [][]byte) reply {
+		from, to := args[1], args[2]
+		p.copyKey(from, to, condition)
+		remove := write.Write{Op: shardcmd.Delete, Key: from}
+		p.write(&remove)
+		p.asked[2].derive = func(earlier []*kvpb.Response) *kvpb.Request {
+			if !copied(earlier) {
+				return noWrite(from)
+			}
+			return remove.Request()
+		}
+		return func(w *writer, answers []*kvpb.Response) {
+			switch {
+			case !answers[0].GetGet().GetFound():
+				w.fail("ERR no such key")
+			case condition == nil:
+				w.ok()
+			default:
+				w.truth(copied(answers))
+			}
+		}
+	}
+}
+
+func planCopy(p *planner, args [][]byte) reply {
+	condition := absent()
+	for i := 3; i < len(args); i++ {
+		switch option := lower(args[i]); {
+		case option == "replace":
+			condition = nil
+		case option == "db" && i+1 < len(args):
+			i++
+			if db, ok := parseInt(args[i]); !ok {
+				return fails(errNotInteger)
+			} else if db != 0 {
+				return fails(errDBIndex)
+			}
+		default:
+			return fails(errSyntax)
+		}
+	}
+	if bytes.Equal(args[1], args[2]) {
+		return fails("ERR source and destination objects are the same")
+	}
+	p.copyKey(args[1], args[2], condition)
+	return func(w *writer, answers []*kvpb.Response) { w.truth(copied(answers)) }
+}
+
+// copyKey plans a read of one key, and a put of its value and expiry to another.
+func (p *planner) copyKey(from, to []byte, condition *kvpb.Condition) {
+	p.get(from)
+	p.write(&write.Write{Op: shardcmd.Put, Key: to, Condition: condition})
+	p.asked[1].derive = func(earlier []*kvpb.Response) *kvpb.Request {
+		source := earlier[0].GetGet()
+		if !source.GetFound() || bytes.Equal(from, to) {
+			return noWrite(to)
+		}
+		put := write.Write{Op: shardcmd.Put, Key: to, Condition: condition, Value: source.Value}
+		if source.ExpiryMs != 0 {
+			put.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: source.ExpiryMs}}
+		}
+		return put.Request()
+	}
+}
+
+func copied(answers []*kvpb.Response) bool { return answers[1].GetPut().GetApplied() }
+
+// noWrite still uses the key, so that keys with different tags are refused whatever they hold.
+func noWrite(key []byte) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
+}
