@@ -61,6 +61,8 @@ type Config struct {
 	// Advertise is the address that Discover gives to clients. Default: Addr, as
 	// it was bound.
 	Advertise string
+	// AdvertisePeer is where other routers reach Addr. Default: Advertise.
+	AdvertisePeer string
 	// PD lists placement drivers. Default 127.0.0.1:7510.
 	PD []string
 	// DefaultTimeout bounds a request whose client set no deadline. Default 10 s:

@@ -25,10 +25,13 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	if r.config.RedisAddr == Off {
 		return nil
 	}
+	if err := r.joinRouters(registry); err != nil {
+		return err
+	}
 	protocol, err := resp.New(resp.Config{
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
-		SplitMulti: r.config.RedisSplitMulti, Guard: r.guard, EditAccess: r.editAccess,
+		SplitMulti: r.config.RedisSplitMulti, Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
 	})
 	if err != nil {
 		return err

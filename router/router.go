@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/rest"
 	"github.com/miruvor/miruvor/router/routes"
 )
@@ -39,6 +40,7 @@ type Router struct {
 
 	grpc      *grpcFrontend
 	redis     *redis       // nil if disabled
+	mesh      *pubsub.Mesh // nil without redis
 	http      *rest.Server // nil if disabled
 	frontends []frontend   // all enabled ones
 	telemetry *telemetry.Server
@@ -165,6 +167,9 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 // onRoutes is called with every table from the placement driver.
 func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
+	if r.mesh != nil {
+		r.mesh.SetRouters(t.Cluster, t.Routers)
+	}
 	r.guard.ShareAmong(len(t.Routers))
 	r.grpc.setHealth(healthpb.HealthCheckResponse_SERVING)
 }
@@ -177,6 +182,9 @@ func (r *Router) attach(ctx context.Context) error {
 	}
 	if self.GrpcAddr == "" {
 		self.GrpcAddr = r.Addr()
+	}
+	if r.mesh != nil {
+		self.PeerAddr, self.PeerId = r.peerAddr(ctx), r.mesh.ID()
 	}
 	if err := r.placement.AttachRouter(ctx, self); ctx.Err() == nil {
 		return fmt.Errorf("listing this router at the placement driver: %w", err)
@@ -223,6 +231,9 @@ func (r *Router) stop() {
 
 // release frees the resources of New. It may be called after stop.
 func (r *Router) release() {
+	if r.mesh != nil {
+		r.mesh.Close()
+	}
 	if r.pool != nil {
 		r.pool.Close()
 	}

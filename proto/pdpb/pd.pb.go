@@ -2530,7 +2530,11 @@ type RouterReport struct {
 	HttpAddr    string                 `protobuf:"bytes,3,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
 	MetricsAddr string                 `protobuf:"bytes,4,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
 	// The highest feature level that the router supports; unset means 1.
-	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	// Where other routers forward published messages, and the hash of the token that this process
+	// shows them. Both are empty if the router has no publish and subscribe.
+	PeerAddr      string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
+	PeerId        string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2598,6 +2602,20 @@ func (x *RouterReport) GetNewestLevel() uint32 {
 		return x.NewestLevel
 	}
 	return 0
+}
+
+func (x *RouterReport) GetPeerAddr() string {
+	if x != nil {
+		return x.PeerAddr
+	}
+	return ""
+}
+
+func (x *RouterReport) GetPeerId() string {
+	if x != nil {
+		return x.PeerId
+	}
+	return ""
 }
 
 type RouterAck struct {
@@ -3743,14 +3761,16 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x123\n" +
 	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
 	"\vaccess_only\x18L \x01(\bR\n" +
-	"accessOnly\"\xad\x01\n" +
+	"accessOnly\"\xe3\x01\n" +
 	"\fRouterReport\x12\x1b\n" +
 	"\tgrpc_addr\x18\x01 \x01(\tR\bgrpcAddr\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x02 \x01(\tR\tredisAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12!\n" +
 	"\fmetrics_addr\x18\x04 \x01(\tR\vmetricsAddr\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\v\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x1b\n" +
+	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
+	"\apeer_id\x18` \x01(\tR\x06peerId\"\v\n" +
 	"\tRouterAck\"\x16\n" +
 	"\x14ClusterStatusRequest\"\xb8\x05\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +

@@ -87,6 +87,9 @@ func (g *Guard) Enabled() bool {
 	return p != nil && p.Enabled()
 }
 
+// Changed returns a channel that is closed when the current policy is replaced.
+func (g *Guard) Changed() <-chan struct{} { return g.state.Load().replaced }
+
 // Await returns once the policy has at least this revision, or ctx has ended.
 func (g *Guard) Await(ctx context.Context, revision uint64) {
 	for s := g.state.Load(); s.policy == nil || s.policy.Record().Revision < revision; s = g.state.Load() {

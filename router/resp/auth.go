@@ -82,7 +82,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 			return refusalText(d)
 		}
 	}
-	if c.tx.open { // a refusal must fail the whole transaction
+	if c.tx.open || cmd.permitChannels != nil { // inside MULTI a refusal must fail the whole transaction
 		if errText := c.permit(cmd, args); errText != "" {
 			return errText
 		}
@@ -108,8 +108,14 @@ func (c *conn) charge(cmd *command, args [][]byte) string {
 
 // permit checks a command that has not been planned. Any goroutine may call the permit methods.
 func (c *conn) permit(cmd *command, args [][]byte) string {
-	if errText := c.permitCommand(cmd); errText != "" || cmd.plan == nil {
+	if errText := c.permitCommand(cmd); errText != "" {
 		return errText
+	}
+	if cmd.permitChannels != nil {
+		return cmd.permitChannels(c, args[1:])
+	}
+	if cmd.plan == nil {
+		return ""
 	}
 	p := planner{name: cmd.name}
 	cmd.plan(&p, args)

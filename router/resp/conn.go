@@ -24,7 +24,7 @@ const maxPartBytes = 1 << 20
 
 // conn is one client connection, served by one goroutine. It reads, executes all complete
 // commands, replies in order, and only then reads again. The socket provides backpressure, so
-// no queue is needed.
+// only subscribers need a queue (push.go).
 type conn struct {
 	id      int64
 	server  *Server
@@ -43,6 +43,8 @@ type conn struct {
 	quit         bool // close after the pending replies
 	tx           transaction
 	replies      replyMode
+	subscriber   *subscriber // nil without subscriptions
+	publishing   publishing
 	err          error // of writing
 	readDeadline readDeadline
 	stall        *time.Timer   // starts read-ahead
@@ -60,6 +62,8 @@ type conn struct {
 type clientInfo struct {
 	name, libName, libVersion string
 	proto                     int
+
+	channels, patterns, shardChannels int // subscriptions
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
@@ -90,6 +94,7 @@ func (c *conn) serve() {
 	defer c.readAhead.drop()
 	defer c.reader.abandon()
 	defer c.endTransaction()
+	defer c.endSubscriptions()
 	if c.handshake() != nil {
 		return
 	}
@@ -132,7 +137,7 @@ func (c *conn) read() bool {
 	if c.server.stopping.Load() {
 		return false // the deadline that Stop set may just have been overwritten
 	}
-	err := c.reader.fill()
+	err := c.fill()
 	if begun && errors.Is(err, os.ErrDeadlineExceeded) && !c.server.stopping.Load() {
 		c.writer.fail("ERR the rest of the command did not come within " + c.server.config.CommandTimeout.String())
 		c.flush()
@@ -179,6 +184,8 @@ func (c *conn) dispatch(q request) {
 		c.reject(q, denied)
 	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
 		c.reject(q, errLoading)
+	case c.onlyListens() && !cmd.allowedWhileListening():
+		c.reject(q, errOnlyListens(cmd))
 	case c.tx.open && !cmd.immediate:
 		c.enqueue(cmd, q)
 	case cmd.plan != nil:
@@ -255,6 +262,9 @@ func (c *conn) recordCommand(cmd *command) {
 // flush sends the buffered replies. A client that does not read them blocks only itself, until
 // WriteTimeout disconnects it.
 func (c *conn) flush() {
+	if len(c.publishing.calls) > 0 {
+		c.completePublishing()
+	}
 	c.server.stats.failed.Add(c.writer.failed)
 	c.writer.failed = 0
 	if len(c.writer.buf) == 0 || c.err != nil || c.replies != repliesOn {
@@ -275,8 +285,10 @@ func (c *conn) flush() {
 // send writes part of the replies, and reads ahead if the write blocks.
 func (c *conn) send(part []byte) (int, error) {
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
-	c.startReadAhead()
-	defer c.stopReadAhead()
+	if c.subscriber == nil || !c.subscriber.reading {
+		c.startReadAhead()
+		defer c.stopReadAhead()
+	}
 	return c.net.Write(part)
 }
 

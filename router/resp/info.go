@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/miruvor/miruvor/router/pubsub"
 )
 
 // serverCommands report on this router.
@@ -132,7 +134,9 @@ func (s *Server) infoPersistence() []string {
 }
 
 func (s *Server) infoStats() []string {
+	topics := func(kind pubsub.Kind) string { return itoa(int64(s.config.Mesh.Hub().Topics(kind))) }
 	return []string{
+		"pubsub_channels", topics(pubsub.Channel), "pubsub_patterns", topics(pubsub.Pattern), "pubsubshard_channels", topics(pubsub.ShardChannel),
 		"total_connections_received", itoa(s.stats.accepted.Load()), "rejected_connections", itoa(s.stats.rejected.Load()),
 		"total_commands_processed", itoa(s.stats.commands.Load()), "total_error_replies", itoa(s.stats.failed.Load()),
 		"total_net_input_bytes", itoa(s.stats.bytesIn.Load()), "total_net_output_bytes", itoa(s.stats.bytesOut.Load()),

@@ -113,7 +113,7 @@ func (c *command) aclCategories() []string {
 		has = append(has, "slow")
 	}
 	var sorted []string
-	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "admin", "fast", "slow", "dangerous", "connection", "transaction", "scripting"} {
+	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "pubsub", "admin", "fast", "slow", "dangerous", "connection", "transaction", "scripting"} {
 		if slices.Contains(has, category) {
 			sorted = append(sorted, "@"+category)
 		}

@@ -38,3 +38,13 @@ func (c *conn) advanceReplyMode() {
 		c.replies = repliesOn
 	}
 }
+
+// setReplyMode returns the former mode. Pushes use it, because CLIENT REPLY does not silence them.
+func (c *conn) setReplyMode(mode replyMode) replyMode {
+	former := c.replies
+	if mode != former {
+		c.flush()
+		c.replies = mode
+	}
+	return former
+}

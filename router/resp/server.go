@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/script"
 )
 
@@ -27,6 +28,8 @@ type Config struct {
 	Guard *guard.Guard
 	// EditAccess changes users on behalf of one. It is required with a Guard.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
+	// Mesh carries published messages; its hub comes from NewHub. Nil: they stay on this server.
+	Mesh *pubsub.Mesh
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int
@@ -53,6 +56,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
+const defaultMaxHeldBytes = 256 << 20
+
 func (c Config) withDefaults() Config {
 	if c.Guard == nil {
 		c.Guard = guard.Open()
@@ -61,7 +66,10 @@ func (c Config) withDefaults() Config {
 		c.MaxClients = 10_000
 	}
 	if c.MaxHeldBytes == 0 {
-		c.MaxHeldBytes = 256 << 20
+		c.MaxHeldBytes = defaultMaxHeldBytes
+	}
+	if c.Mesh == nil {
+		c.Mesh = pubsub.NewMesh(NewHub(c.MaxHeldBytes), pubsub.Config{})
 	}
 	if c.WriteTimeout == 0 {
 		c.WriteTimeout = 30 * time.Second

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
@@ -76,7 +77,7 @@ func clientCommand() command {
 			list, info, replies,
 			sub("help", 2, "loading stale", "5.0.0", "List the subcommands", help("CLIENT",
 				"GETNAME", "Get the name of this connection.", "ID", "Get the number of this connection.",
-				"INFO", "Describe this connection.", "LIST [TYPE NORMAL | ID <id> [<id> ...]]", "List the connections to this router.",
+				"INFO", "Describe this connection.", "LIST [TYPE <NORMAL | PUBSUB> | ID <id> [<id> ...]]", "List the connections to this router.",
 				"NO-EVICT <ON | OFF>", "No effect.", "NO-TOUCH <ON | OFF>", "No effect.", "REPLY <ON | OFF | SKIP>", "Turn replies on or off.",
 				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.")),
 		},
@@ -100,6 +101,11 @@ func help(name string, lines ...string) func(*conn, *writer, [][]byte) {
 }
 
 func runPing(c *conn, w *writer, args [][]byte) {
+	if len(args) <= 2 && w == &c.writer && c.onlyListens() { // a script has its own writer
+		w.push(2, "pong")
+		w.bulk(bytes.Join(args[1:], nil))
+		return
+	}
 	switch len(args) {
 	case 1:
 		w.simple("PONG")
@@ -117,6 +123,7 @@ func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
 func runReset(c *conn, w *writer, _ [][]byte) {
 	c.flush() // earlier replies keep their mode
 	c.endTransaction()
+	c.endSubscriptions()
 	w.proto, c.replies = 2, repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	c.caller.Logout()
@@ -271,23 +278,25 @@ func runClientList(c *conn, w *writer, args [][]byte) {
 	}
 	var b strings.Builder
 	for _, other := range c.server.list() {
-		if keep(other.id) {
+		if keep(other) {
 			b.WriteString(other.describe() + "\n")
 		}
 	}
 	w.verbatim(b.String())
 }
 
-func parseClientList(args [][]byte) (keep func(id int64) bool, errText string) {
+func parseClientList(args [][]byte) (keep func(*conn) bool, errText string) {
 	switch {
 	case len(args) == 0:
-		return func(int64) bool { return true }, ""
+		return func(*conn) bool { return true }, ""
 	case len(args) == 2 && lower(args[0]) == "type":
 		switch lower(args[1]) {
 		case "normal":
-			return func(int64) bool { return true }, ""
-		case "master", "replica", "slave", "pubsub":
-			return func(int64) bool { return false }, ""
+			return func(c *conn) bool { return !c.getInfo().subscribed() }, ""
+		case "pubsub":
+			return func(c *conn) bool { return c.getInfo().subscribed() }, ""
+		case "master", "replica", "slave":
+			return func(*conn) bool { return false }, ""
 		}
 		return nil, "ERR Unknown client type '" + shown(args[1], 128) + "'"
 	case len(args) > 1 && lower(args[0]) == "id":
@@ -299,7 +308,7 @@ func parseClientList(args [][]byte) (keep func(id int64) bool, errText string) {
 			}
 			wanted[id] = true
 		}
-		return func(id int64) bool { return wanted[id] }, ""
+		return func(c *conn) bool { return wanted[c.id] }, ""
 	}
 	return nil, errSyntax
 }
@@ -307,13 +316,16 @@ func parseClientList(args [][]byte) (keep func(id int64) bool, errText string) {
 // describe writes a line of CLIENT LIST.
 func (c *conn) describe() string {
 	now, a := time.Now(), c.getInfo()
-	cmd := "NULL"
+	cmd, flags := "NULL", "N"
+	if a.subscribed() {
+		flags = "P"
+	}
 	if last := c.last.Load(); last != nil {
 		cmd = last.name
 	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=N db=0 sub=0 psub=0 multi=-1 cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d",
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=-1 cmd=%s user=%s lib-name=%s lib-ver=%s resp=%d",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
-		cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
+		flags, a.channels, a.patterns, a.shardChannels, cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
 }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

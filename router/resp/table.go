@@ -38,6 +38,8 @@ type command struct {
 	// preview lets a script call a command whose effect cannot be undone. It writes the reply
 	// for the script, from any goroutine and without effect; local or alone runs after the commit.
 	preview func(c *conn, w *writer, args [][]byte)
+	// permitChannels checks the arguments after the name, and returns the error reply or "".
+	permitChannels func(c *conn, operands [][]byte) string
 }
 
 // keySpec says which arguments are keys.
@@ -63,7 +65,7 @@ func newTable() table {
 	for _, group := range [][]command{
 		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(), renameCommands(),
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
-		conditionalCommands(), evalCommands(), {scriptCommand(), functionCommand(), slowLogCommand()},
+		conditionalCommands(), evalCommands(), channelCommands(), {scriptCommand(), functionCommand(), slowLogCommand()},
 	} {
 		for i := range group {
 			group[i].classify()
@@ -156,7 +158,7 @@ func shown(arg []byte, most int) string {
 
 // keysOf returns the arguments that are keys.
 func (c *command) keysOf(args [][]byte) [][]byte {
-	if c.keys == noKeys {
+	if c.keys == noKeys || c.group == "pubsub" {
 		return nil
 	}
 	if c.keys == countedKeys {

@@ -97,6 +97,16 @@ func (w *writer) raw(reply []byte) {
 // array says that n answers follow.
 func (w *writer) array(n int) { w.head('*', n) }
 
+// push begins a message or confirmation of n elements, of which kind is the first.
+func (w *writer) push(n int, kind string) {
+	if w.proto < 3 {
+		w.array(n)
+	} else {
+		w.head('>', n)
+	}
+	w.text(kind)
+}
+
 // set says that n answers follow whose order means nothing.
 func (w *writer) set(n int) {
 	if w.proto < 3 {

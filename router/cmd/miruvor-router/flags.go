@@ -22,6 +22,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "let FLUSHALL and FLUSHDB remove every key of the cluster")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", "127.0.0.1:7403", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
+	f.StringVar(&c.AdvertisePeer, "advertise-peer-addr", "", "`address` at which other routers reach --addr, if --advertise-addr is a load balancer")
 	f.StringSliceVar(&c.PD, "pd", []string{"127.0.0.1:7510"}, "comma-separated `addresses` of the placement drivers")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append refusals and administrative actions to this `file` instead of the log")
 	f.DurationVar(&c.DefaultTimeout, "default-timeout", 10*time.Second, "`timeout` for requests without a deadline")

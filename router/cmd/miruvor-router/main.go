@@ -17,7 +17,7 @@ func main() {
 		Flags: func(f *pflag.FlagSet) { flags(f, &c) },
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "http-addr"},
-			Dial: map[string]address.Form{"advertise-addr": address.Router, "pd": address.GRPC},
+			Dial: map[string]address.Form{"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC},
 		},
 		Memory: memoryOf(&c),
 		Start: func(common daemon.Common) (daemon.Runner, error) {

@@ -1,0 +1,54 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp"
+)
+
+// joinRouters connects a Redis listener to those of the other routers, through their gRPC ports.
+func (r *Router) joinRouters(registry *prometheus.Registry) error {
+	creds, err := r.config.TLS.Client()
+	if err != nil {
+		return err
+	}
+	r.mesh = pubsub.NewMesh(resp.NewHub(r.config.RedisMaxHeldBytes), pubsub.Config{
+		Dial: func(addr string) (*grpc.ClientConn, error) {
+			return grpc.NewClient("passthrough:///"+addr, callstream.DialOptions(creds)...)
+		},
+		IsNode: func(ctx context.Context) bool { return r.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) },
+		Log:    r.config.Log,
+	})
+	r.mesh.Register(registry)
+	relaypb.RegisterRelayServer(r.grpc.server, r.mesh)
+	return nil
+}
+
+// peerAddr is where other routers reach this one. A wildcard host is replaced by the address of
+// the interface that leads to a placement driver.
+func (r *Router) peerAddr(ctx context.Context) string {
+	addr := cmp.Or(r.config.AdvertisePeer, r.config.Advertise, r.Addr())
+	host, port, _ := net.SplitHostPort(addr)
+	if !net.ParseIP(host).IsUnspecified() {
+		return addr
+	}
+	dialer := net.Dialer{Timeout: time.Second}
+	for _, driver := range r.config.PD {
+		if conn, err := dialer.DialContext(ctx, "udp", driver); err == nil { // selects a route and sends nothing
+			host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
+			_ = conn.Close()
+			break
+		}
+	}
+	return net.JoinHostPort(host, port)
+}

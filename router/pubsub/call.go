@@ -1,0 +1,49 @@
+package pubsub
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// Call is an operation that runs on all routers. One goroutine owns it.
+type Call struct {
+	result   *relaypb.Result
+	parts    []part
+	deadline time.Time
+}
+
+// part is the position of an operation in a request to one router.
+type part struct {
+	peer  *peer
+	batch *batch
+	index int
+}
+
+// Wait adds up the results of the routers that answer in time. Names may repeat.
+func (c *Call) Wait() *relaypb.Result {
+	for _, p := range c.parts {
+		r := p.wait(c.deadline)
+		c.result.Count += r.GetCount()
+		c.result.Names = append(c.result.Names, r.GetNames()...)
+		c.result.Truncated = c.result.Truncated || r.GetTruncated()
+	}
+	c.parts = nil
+	return c.result
+}
+
+// wait returns nil if the router has failed or is late.
+func (p part) wait(deadline time.Time) *relaypb.Result {
+	if !p.batch.released() {
+		select {
+		case <-p.batch.done:
+		case <-time.After(time.Until(deadline)):
+			p.peer.markLagging()
+			return nil
+		}
+	}
+	if p.index >= len(p.batch.results) {
+		return nil
+	}
+	return p.batch.results[p.index]
+}

@@ -1,0 +1,162 @@
+package pubsub
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// Kind is a namespace of subscriptions.
+type Kind = relaypb.Kind
+
+// Patterns match channels, but not shard channels.
+const (
+	Channel      = relaypb.Kind_KIND_CHANNEL
+	Pattern      = relaypb.Kind_KIND_PATTERN
+	ShardChannel = relaypb.Kind_KIND_SHARD_CHANNEL
+	kinds        = ShardChannel + 1
+)
+
+const (
+	// MaxNameBytes bounds channels and patterns, and so the time of one match.
+	MaxNameBytes = 4 << 10
+	// MaxPayloadBytes bounds a message. It must fit into one call between routers.
+	MaxPayloadBytes = 4 << 20
+	// MaxListBytes bounds the names that one router lists.
+	MaxListBytes = 4 << 20
+)
+
+// Hub holds the subscriptions of one router. It is safe for concurrent use.
+type Hub struct {
+	match      func(pattern, channel []byte) bool
+	queued     budget.Budget // messages in the queues of subscribers
+	subscribed budget.Budget // subscriptions
+
+	delivered, evicted atomic.Int64
+	evicting           sync.Mutex
+
+	mu          sync.RWMutex // taken before Subscriber.mu
+	topics      [kinds]map[string]*topic
+	subscribers map[*Subscriber]struct{}
+}
+
+// topic is a channel or pattern with at least one subscriber.
+type topic struct {
+	name        []byte
+	subscribers map[*Subscriber]struct{}
+}
+
+// NewHub returns a hub that holds at most maxBytes of messages, and as much of subscriptions.
+func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
+	h := &Hub{match: match, subscribers: map[*Subscriber]struct{}{}}
+	h.queued.Max, h.subscribed.Max = maxBytes, maxBytes
+	for kind := range h.topics {
+		h.topics[kind] = map[string]*topic{}
+	}
+	return h
+}
+
+// Topics counts the names with a subscriber.
+func (h *Hub) Topics(kind Kind) int {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return len(h.topics[kind])
+}
+
+// run never waits for a subscriber. An operation of a later release has an empty result.
+func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
+	result := &relaypb.Result{}
+	if op.Kind < Channel || op.Kind >= kinds {
+		return result
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	switch op.Verb {
+	case relaypb.Verb_VERB_PUBLISH:
+		result.Count = h.publish(op)
+	case relaypb.Verb_VERB_COUNT_RECEIVERS:
+		h.eachMatch(op, func(_ Kind, t *topic) { result.Count += int64(len(t.subscribers)) })
+	case relaypb.Verb_VERB_COUNT_SUBSCRIBERS:
+		if t := h.topics[op.Kind][string(op.Name)]; t != nil {
+			result.Count = int64(len(t.subscribers))
+		}
+	case relaypb.Verb_VERB_LIST, relaypb.Verb_VERB_LIST_MATCHING:
+		result.Names, result.Truncated = h.list(op)
+	}
+	return result
+}
+
+func (h *Hub) publish(op *relaypb.Op) (receivers int64) {
+	m := &message{op: op}
+	h.eachMatch(op, func(kind Kind, t *topic) {
+		for s := range t.subscribers {
+			if s.push(Delivery{kind, t, m}) {
+				receivers++
+			}
+		}
+	})
+	h.delivered.Add(receivers)
+	if h.overfull() {
+		h.evictSlowest()
+	}
+	return receivers
+}
+
+func (h *Hub) eachMatch(op *relaypb.Op, visit func(Kind, *topic)) {
+	if t := h.topics[op.Kind][string(op.Name)]; t != nil {
+		visit(op.Kind, t)
+	}
+	if op.Kind != Channel {
+		return
+	}
+	for _, t := range h.topics[Pattern] {
+		if h.match(t.name, op.Name) {
+			visit(Pattern, t)
+		}
+	}
+}
+
+func (h *Hub) overfull() bool { return h.queued.Used() > h.queued.Max }
+
+// evictSlowest drops the longest queues until the rest fits. Refusing the new message instead
+// would hit the subscribers that keep up.
+func (h *Hub) evictSlowest() {
+	h.evicting.Lock()
+	defer h.evicting.Unlock()
+	type backlog struct {
+		of    *Subscriber
+		bytes int
+	}
+	var all []backlog
+	for s := range h.subscribers {
+		if _, bytes := s.Backlog(); bytes > 0 {
+			all = append(all, backlog{s, bytes})
+		}
+	}
+	slices.SortFunc(all, func(a, b backlog) int { return cmp.Compare(b.bytes, a.bytes) })
+	for _, b := range all {
+		if !h.overfull() {
+			return
+		}
+		b.of.evict()
+	}
+}
+
+func (h *Hub) list(op *relaypb.Op) (names [][]byte, truncated bool) {
+	const framing = 3 // bytes of a name's tag and length
+	size := 0
+	for _, t := range h.topics[op.Kind] {
+		if op.Verb == relaypb.Verb_VERB_LIST_MATCHING && !h.match(op.Name, t.name) {
+			continue
+		}
+		if size += len(t.name) + framing; size > MaxListBytes {
+			return nil, true
+		}
+		names = append(names, t.name)
+	}
+	return names, false
+}

@@ -1,0 +1,182 @@
+package pubsub
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// Config connects a Mesh to other routers. With the zero value it stands alone.
+type Config struct {
+	// Dial returns a connection to a router, without blocking.
+	Dial func(addr string) (*grpc.ClientConn, error)
+	// IsNode reports whether the certificate of a call may be that of a router.
+	IsNode func(context.Context) bool
+	// MaxWait bounds a client's wait for another router. Default 1 s.
+	MaxWait time.Duration
+	// RetryTime bounds the attempts to send one request. Default 10 s.
+	RetryTime time.Duration
+	// Log is required with Dial.
+	Log *slog.Logger
+}
+
+// Mesh joins the hubs of all routers. It is safe for concurrent use.
+//
+// Routers call each other on the port of clients, which may have users but no TLS. So each
+// router proves itself with a random token, whose hash the placement driver lists as its ID.
+type Mesh struct {
+	relaypb.UnimplementedRelayServer
+	hub       *Hub
+	config    Config
+	token, id string
+
+	ctx        context.Context // ends with Close
+	cancel     func()
+	goroutines sync.WaitGroup
+	joining    sync.Once
+	joined     context.Context // ends when the other routers know this one, or took too long
+	setJoined  func()
+
+	cluster, sequence  atomic.Uint64
+	published, dropped atomic.Int64
+
+	mu      sync.RWMutex
+	peers   map[string]*peer // by ID
+	changed chan struct{}    // closed and replaced by SetRouters
+}
+
+// NewMesh returns a mesh without other routers.
+func NewMesh(hub *Hub, c Config) *Mesh {
+	c.MaxWait, c.RetryTime = cmp.Or(c.MaxWait, time.Second), cmp.Or(c.RetryTime, 10*time.Second)
+	m := &Mesh{hub: hub, config: c, token: rand.Text(), peers: map[string]*peer{}, changed: make(chan struct{})}
+	m.id = idOf(m.token)
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.joined, m.setJoined = context.WithCancel(m.ctx)
+	if c.Dial == nil {
+		m.setJoined()
+	}
+	return m
+}
+
+func idOf(token string) string {
+	sum := sha256.Sum256([]byte(token))
+	return hex.EncodeToString(sum[:16])
+}
+
+// ID is this router's RouterReport.peer_id.
+func (m *Mesh) ID() string { return m.id }
+
+// Hub returns this router's subscriptions.
+func (m *Mesh) Hub() *Hub { return m.hub }
+
+// SetRouters takes the placement driver's list. A router that is missing stays a peer while it
+// answers, because a new leader of the drivers starts with an empty list.
+func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport) {
+	m.cluster.Store(uint64(cluster))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.peers {
+		p.listed = false
+	}
+	for _, r := range routers {
+		switch {
+		case r.PeerId == "": // an older release, or no Redis listener
+		case r.PeerId == m.id:
+			m.joining.Do(func() { m.goroutines.Go(m.join) })
+		case m.peers[r.PeerId] != nil:
+			m.peers[r.PeerId].listed = true
+		default:
+			m.addPeer(r)
+		}
+	}
+	close(m.changed)
+	m.changed = make(chan struct{})
+}
+
+// addPeer needs m.mu.
+func (m *Mesh) addPeer(r *pdpb.RouterReport) {
+	conn, err := m.config.Dial(r.PeerAddr)
+	if err != nil {
+		m.config.Log.Warn("cannot forward published messages to a router; check its --advertise-peer-addr", "router", r.PeerAddr, "cause", err)
+		return
+	}
+	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
+	p.batchFor(0).sealed = true // the first request is a probe
+	m.peers[p.id] = p
+	m.goroutines.Go(func() {
+		defer conn.Close()
+		p.run()
+	})
+}
+
+func (m *Mesh) removeIfUnlisted(p *peer) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !p.listed {
+		delete(m.peers, p.id)
+	}
+	return !p.listed
+}
+
+// join calls all routers. One that answers has this one as a peer, and so forwards to it.
+func (m *Mesh) join() {
+	m.broadcast(&relaypb.Op{}).Wait()
+	m.setJoined()
+}
+
+// AwaitJoined delays the first clients of a new router until the other routers know it. After
+// one wait of MaxWait it never blocks again.
+func (m *Mesh) AwaitJoined() {
+	if m.joined.Err() != nil {
+		return
+	}
+	select {
+	case <-m.joined.Done():
+	case <-time.After(m.config.MaxWait):
+		m.setJoined()
+	}
+}
+
+// Start runs an operation on all routers, after those that were started before. It keeps op.
+// The caller must Wait before it starts many more: that bounds the queues to healthy routers.
+func (m *Mesh) Start(op *relaypb.Op) *Call {
+	m.AwaitJoined()
+	if op.Verb == relaypb.Verb_VERB_PUBLISH {
+		m.published.Add(1)
+	}
+	return m.broadcast(op)
+}
+
+func (m *Mesh) broadcast(op *relaypb.Op) *Call {
+	c := &Call{}
+	m.mu.RLock()
+	for _, p := range m.peers {
+		if part, awaited := p.enqueue(op); awaited {
+			c.parts = append(c.parts, part)
+		}
+	}
+	m.mu.RUnlock()
+	if len(c.parts) > 0 {
+		c.deadline = time.Now().Add(m.config.MaxWait)
+	}
+	c.result = m.hub.run(op)
+	return c
+}
+
+// Close disconnects from all routers. SetRouters must not follow.
+func (m *Mesh) Close() {
+	m.cancel()
+	m.goroutines.Wait()
+}

@@ -1,0 +1,207 @@
+package pubsub
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+const (
+	// maxBatchBytes bounds a request with several operations.
+	maxBatchBytes = 1 << 20
+	// maxLagBytes bounds the queue to a lagging router.
+	maxLagBytes = 16 << 20
+	retryPause  = 100 * time.Millisecond
+)
+
+// peer is another router. One goroutine sends it one request at a time; the next one fills
+// meanwhile.
+type peer struct {
+	mesh     *Mesh
+	id, addr string
+	client   relaypb.RelayClient
+	ready    chan struct{}
+	listed   bool // by the placement driver; guarded by Mesh.mu
+
+	mu      sync.Mutex
+	queue   []*batch // the first may be in flight
+	bytes   int
+	lagging bool // it has failed or was late: messages are queued, but clients do not wait
+
+	receiving sync.Mutex
+	received  uint64 // the sequence of its last request
+}
+
+// batch is one request. peer.mu guards it; ops are constant once it is sealed, and results once
+// it is released.
+type batch struct {
+	ops      []*relaypb.Op
+	bytes    int
+	messages int64
+	sealed   bool
+	results  []*relaypb.Result
+	done     chan struct{}
+}
+
+// release ends the wait of clients. Only the first call has an effect.
+func (b *batch) release(results []*relaypb.Result) {
+	if !b.released() {
+		b.results = results
+		close(b.done)
+	}
+}
+
+func (b *batch) released() bool {
+	select {
+	case <-b.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
+	size, isMessage := sizeOf(op), op.Verb == relaypb.Verb_VERB_PUBLISH
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.lagging && !isMessage:
+		return part{}, false
+	case p.lagging && p.bytes+size > maxLagBytes:
+		p.mesh.dropped.Add(1)
+		return part{}, false
+	}
+	b := p.batchFor(size)
+	b.ops, b.bytes, p.bytes = append(b.ops, op), b.bytes+size, p.bytes+size
+	b.sealed = op.Verb == relaypb.Verb_VERB_LIST || op.Verb == relaypb.Verb_VERB_LIST_MATCHING // a response holds one list
+	if isMessage {
+		b.messages++
+	}
+	signal(p.ready)
+	return part{p, b, len(b.ops) - 1}, !p.lagging
+}
+
+// batchFor needs p.mu.
+func (p *peer) batchFor(size int) *batch {
+	if n := len(p.queue); n == 0 || p.queue[n-1].sealed || p.queue[n-1].bytes+size > maxBatchBytes {
+		p.queue = append(p.queue, &batch{done: make(chan struct{})})
+	}
+	return p.queue[len(p.queue)-1]
+}
+
+// run sends until the mesh closes, or the router is both unreachable and unlisted.
+func (p *peer) run() {
+	m, warned := p.mesh, false
+	probe := time.NewTicker(m.config.RetryTime)
+	defer probe.Stop()
+	for m.ctx.Err() == nil {
+		results, err := p.send(p.next())
+		if err != nil {
+			if m.ctx.Err() != nil || m.removeIfUnlisted(p) {
+				return
+			}
+			m.dropped.Add(p.discard())
+			if !warned {
+				m.config.Log.Warn("cannot forward published messages to a router; check that it runs, and its --advertise-peer-addr",
+					"router", p.addr, "cause", dial.Explain(err.Error()))
+			}
+			warned = true
+			continue
+		}
+		if warned {
+			m.config.Log.Info("forwarding published messages again", "router", p.addr)
+			warned = false
+		}
+		if idle := p.complete(results); idle {
+			select {
+			case <-p.ready:
+			case <-probe.C:
+			case <-m.ctx.Done():
+			}
+		}
+	}
+}
+
+// next seals the first batch and returns its operations. An empty one is a probe.
+func (p *peer) next() []*relaypb.Op {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	select {
+	case <-p.ready:
+	default:
+	}
+	if len(p.queue) == 0 {
+		p.batchFor(0)
+	}
+	p.queue[0].sealed = true
+	return p.queue[0].ops
+}
+
+// send retries one request for RetryTime.
+func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
+	m := p.mesh
+	ctx, cancel := context.WithTimeout(m.ctx, m.config.RetryTime)
+	defer cancel()
+	request := &relaypb.ForwardRequest{Cluster: m.cluster.Load(), Token: m.token, Receiver: p.id, Sequence: m.sequence.Add(1), Ops: ops}
+	var cause error
+	for {
+		response, err := p.client.Forward(ctx, request)
+		if err == nil {
+			return response.Results, nil
+		}
+		if cause == nil { // the last error may only be the deadline
+			cause = err
+		}
+		p.markLagging()
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return nil, cause
+		}
+	}
+}
+
+// complete removes the first batch.
+func (p *peer) complete(results []*relaypb.Result) (idle bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b := p.queue[0]
+	b.release(results)
+	p.queue[0] = nil
+	p.queue, p.bytes = p.queue[1:], p.bytes-b.bytes
+	p.lagging = p.lagging && p.bytes > maxBatchBytes
+	return len(p.queue) == 0
+}
+
+// markLagging releases the clients that wait for the router. Their messages stay queued.
+func (p *peer) markLagging() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lagging {
+		return
+	}
+	for _, b := range p.queue { // without a batch it has just caught up
+		p.lagging, b.sealed = true, true
+		b.release(nil)
+	}
+}
+
+// discard empties the queue of a lagging router, and counts the messages.
+func (p *peer) discard() (messages int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.queue {
+		messages += b.messages
+	}
+	p.queue, p.bytes = nil, 0
+	return messages
+}
+
+func (p *peer) isLagging() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lagging
+}

@@ -1,0 +1,66 @@
+package pubsub
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// Forward serves another router, which has checked the rights of its clients.
+func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {
+	p, err := m.authenticate(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	response := &relaypb.ForwardResponse{}
+	p.receiving.Lock()
+	defer p.receiving.Unlock()
+	if r.Sequence <= p.received {
+		return response, nil
+	}
+	p.received = r.Sequence
+	for _, op := range r.Ops {
+		response.Results = append(response.Results, m.hub.run(op))
+	}
+	return response, nil
+}
+
+func (m *Mesh) authenticate(ctx context.Context, r *relaypb.ForwardRequest) (*peer, error) {
+	if !m.config.IsNode(ctx) {
+		return nil, status.Error(codes.PermissionDenied, "this call needs a node certificate: issue one with miructl certs issue node")
+	}
+	if r.Receiver != m.id {
+		return nil, status.Error(codes.FailedPrecondition, "another router answers at this address: give each its own --advertise-peer-addr")
+	}
+	// A sender starts with a probe, and may have received the list of routers first. Other
+	// requests do not wait: those of strangers would hold memory.
+	const maxProbeBytes = 256
+	p := m.findPeer(ctx, idOf(r.Token), r.SizeVT() <= maxProbeBytes)
+	if p == nil || r.Cluster != m.cluster.Load() {
+		return nil, status.Error(codes.PermissionDenied, "the placement driver has not listed the caller as a router of this cluster")
+	}
+	return p, nil
+}
+
+func (m *Mesh) findPeer(ctx context.Context, id string, wait bool) *peer {
+	deadline := time.Now().Add(m.config.MaxWait)
+	for {
+		m.mu.RLock()
+		p, changed := m.peers[id], m.changed
+		m.mu.RUnlock()
+		if p != nil || !wait {
+			return p
+		}
+		select {
+		case <-changed:
+		case <-time.After(time.Until(deadline)):
+			return nil
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

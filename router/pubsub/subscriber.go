@@ -1,0 +1,237 @@
+package pubsub
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+const (
+	// maxQueueBytes bounds the backlog of one subscriber, as Redis does by default.
+	maxQueueBytes = 32 << 20
+
+	// Approximate bytes beside names and payloads.
+	opOverhead           = 128
+	deliveryOverhead     = 32
+	subscriptionOverhead = 256
+)
+
+// message is shared by its deliveries, and charged once while any is queued.
+type message struct {
+	op     *relaypb.Op
+	queued atomic.Int64
+}
+
+func sizeOf(op *relaypb.Op) int { return len(op.Name) + len(op.Payload) + opOverhead }
+
+// Delivery is a message for one subscription. Its bytes must not be changed.
+type Delivery struct {
+	Kind    Kind // of the subscription
+	topic   *topic
+	message *message
+}
+
+// Subscription returns the channel or pattern that matched.
+func (d Delivery) Subscription() []byte { return d.topic.name }
+
+// Channel returns the channel of the message.
+func (d Delivery) Channel() []byte { return d.message.op.Name }
+
+// Payload returns the content of the message.
+func (d Delivery) Payload() []byte { return d.message.op.Payload }
+
+// Subscriber holds the subscriptions and unsent messages of one connection. Only one goroutine
+// at a time may call its methods.
+type Subscriber struct {
+	hub     *Hub
+	onEvict func()
+	ready   chan struct{}
+
+	topics     [kinds]map[*topic]struct{}
+	topicBytes int
+
+	mu         sync.Mutex // publishers share the rest
+	queue      []Delivery
+	queueBytes int
+	closed     bool
+}
+
+// NewSubscriber returns a subscriber, which must be closed. If it falls too far behind, it gets
+// no more messages and onEvict is called once. onEvict must not block.
+func (h *Hub) NewSubscriber(onEvict func()) *Subscriber {
+	s := &Subscriber{hub: h, onEvict: onEvict, ready: make(chan struct{}, 1)}
+	for kind := range s.topics {
+		s.topics[kind] = map[*topic]struct{}{}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.subscribers[s] = struct{}{}
+	return s
+}
+
+// Subscribe adds all names, or none if they do not fit. One subscriber may use half of the hub's
+// memory for subscriptions. added tells which names are new.
+func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool) {
+	h, reserved := s.hub, 0
+	for _, name := range names {
+		reserved += subscriptionBytes(name)
+	}
+	if int64(s.topicBytes+reserved) > h.subscribed.Max/2 || !h.subscribed.TryAcquire(reserved) {
+		return nil, false
+	}
+	added = make([]bool, len(names))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i, name := range names {
+		t := h.topics[kind][string(name)]
+		if t == nil {
+			t = &topic{name: bytes.Clone(name), subscribers: map[*Subscriber]struct{}{}}
+			h.topics[kind][string(name)] = t
+		}
+		if _, has := t.subscribers[s]; has {
+			h.subscribed.Release(subscriptionBytes(name))
+			continue
+		}
+		t.subscribers[s], s.topics[kind][t], added[i] = struct{}{}, struct{}{}, true
+		s.topicBytes += subscriptionBytes(name)
+	}
+	return added, true
+}
+
+func subscriptionBytes(name []byte) int { return 2*len(name) + subscriptionOverhead }
+
+// Unsubscribe removes a subscription, if it exists. Its queued messages remain.
+func (s *Subscriber) Unsubscribe(kind Kind, name []byte) {
+	h := s.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	t := h.topics[kind][string(name)]
+	if _, has := s.topics[kind][t]; !has {
+		return
+	}
+	delete(s.topics[kind], t)
+	if delete(t.subscribers, s); len(t.subscribers) == 0 {
+		delete(h.topics[kind], string(name))
+	}
+	s.topicBytes -= subscriptionBytes(name)
+	h.subscribed.Release(subscriptionBytes(name))
+}
+
+// Count counts the subscriptions of a kind.
+func (s *Subscriber) Count(kind Kind) int { return len(s.topics[kind]) }
+
+// Subscribed reports whether there is any subscription.
+func (s *Subscriber) Subscribed() bool { return s.topicBytes > 0 }
+
+// Names returns the subscriptions of a kind, sorted.
+func (s *Subscriber) Names(kind Kind) (names [][]byte) {
+	for t := range s.topics[kind] {
+		names = append(names, t.name)
+	}
+	slices.SortFunc(names, bytes.Compare)
+	return names
+}
+
+// Ready is signaled after each new message.
+func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
+
+// Backlog measures the queue.
+func (s *Subscriber) Backlog() (messages, size int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queue), s.queueBytes
+}
+
+// Drain yields and removes the messages that are queued now. Each stays charged while it is yielded.
+func (s *Subscriber) Drain(yield func(Delivery) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for range len(s.queue) {
+		d := s.queue[0]
+		s.mu.Unlock()
+		more := yield(d)
+		s.mu.Lock()
+		if s.closed {
+			return
+		}
+		if s.pop(); !more {
+			return
+		}
+	}
+}
+
+// Close removes all subscriptions and messages.
+func (s *Subscriber) Close() {
+	s.closeQueue()
+	for kind, topics := range s.topics {
+		for t := range topics {
+			s.Unsubscribe(Kind(kind), t.name)
+		}
+	}
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	delete(s.hub.subscribers, s)
+}
+
+// push reports whether the message was queued.
+func (s *Subscriber) push(d Delivery) bool {
+	s.mu.Lock()
+	if s.closed {
+		s.mu.Unlock()
+		return false
+	}
+	size, charge := sizeOf(d.message.op), deliveryOverhead
+	if d.message.queued.Add(1) == 1 {
+		charge += size
+	}
+	s.hub.queued.ForceAcquire(charge)
+	s.queue, s.queueBytes = append(s.queue, d), s.queueBytes+size
+	full := s.queueBytes > maxQueueBytes
+	s.mu.Unlock()
+	if full {
+		s.evict()
+	}
+	signal(s.ready)
+	return !full
+}
+
+// pop needs s.mu.
+func (s *Subscriber) pop() {
+	m := s.queue[0].message
+	size, charge := sizeOf(m.op), deliveryOverhead
+	if m.queued.Add(-1) == 0 {
+		charge += size
+	}
+	s.hub.queued.Release(charge)
+	s.queue[0] = Delivery{}
+	if s.queue, s.queueBytes = s.queue[1:], s.queueBytes-size; len(s.queue) == 0 {
+		s.queue = nil // frees the array of a burst
+	}
+}
+
+func (s *Subscriber) evict() {
+	if s.closeQueue() {
+		s.hub.evicted.Add(1)
+		s.onEvict()
+	}
+}
+
+func (s *Subscriber) closeQueue() (wasOpen bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.queue) > 0 {
+		s.pop()
+	}
+	wasOpen, s.closed = !s.closed, true
+	return wasOpen
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

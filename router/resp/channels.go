@@ -1,0 +1,98 @@
+package resp
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/router/pubsub"
+)
+
+var (
+	errChannelTooLong  = fmt.Sprintf("ERR the channel or pattern has more than %d bytes, the maximum: shorten it", pubsub.MaxNameBytes)
+	errMessageTooLarge = fmt.Sprintf("ERR the message has more than %d bytes, the maximum: split it", pubsub.MaxPayloadBytes)
+)
+
+// NewHub returns the hub for a server with this Config.MaxHeldBytes.
+func NewHub(maxHeldBytes int64) *pubsub.Hub {
+	if maxHeldBytes == 0 {
+		maxHeldBytes = defaultMaxHeldBytes
+	}
+	return pubsub.NewHub(maxHeldBytes/2, func(pattern, channel []byte) bool {
+		if len(channel) == 0 { // in Redis not even * matches it
+			return len(pattern) == 0
+		}
+		return glob(pattern).matches(channel)
+	})
+}
+
+// family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.
+type family struct {
+	kind        pubsub.Kind
+	prefix      string // of its commands and pushes
+	noun, since string
+}
+
+var families = [...]family{
+	{pubsub.Channel, "", "channel", "2.0.0"},
+	{pubsub.Pattern, "p", "pattern", "2.0.0"},
+	{pubsub.ShardChannel, "s", "shard channel", "7.0.0"},
+}
+
+func familyOf(kind pubsub.Kind) family { return families[kind-pubsub.Channel] }
+
+func channelCommands() []command {
+	const flags, perName = "pubsub noscript loading stale", "O(N) where N is the number of names"
+	rows := []command{pubsubCommand()}
+	for _, f := range families {
+		add := func(c command) {
+			c.name, c.since, c.group, c.categories = f.prefix+c.name, f.since, "pubsub", "pubsub"
+			if f.kind == pubsub.ShardChannel { // cluster clients route by these positions
+				c.keys = allKeys
+				if c.arity > 0 {
+					c.keys = oneKey
+				}
+			}
+			rows = append(rows, c)
+		}
+		add(command{
+			name: "subscribe", arity: -2, flags: flags, complexity: perName, summary: "Subscribe to " + f.noun + "s",
+			alone: f.subscribe, permitChannels: f.permitSubscribe,
+		})
+		add(command{name: "unsubscribe", arity: -1, flags: flags, complexity: perName, summary: "Unsubscribe from " + f.noun + "s", alone: f.unsubscribe})
+		if f.kind != pubsub.Pattern {
+			add(command{
+				name: "publish", arity: 3, flags: "pubsub loading stale fast", summary: "Send a message to a " + f.noun + " on all routers",
+				complexity: "O(N) where N is the number of routers, patterns and receivers",
+				local:      f.publish, preview: f.previewPublish, permitChannels: f.permitPublish,
+			})
+		}
+	}
+	return rows
+}
+
+func (f family) permitSubscribe(c *conn, names [][]byte) string {
+	for _, name := range names {
+		if tooLongName(name) {
+			return errChannelTooLong
+		}
+		literal := name
+		if f.kind == pubsub.Pattern {
+			literal = glob(name).prefix()
+		}
+		if d := c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(name)); d != nil {
+			return refusalText(d)
+		}
+	}
+	return ""
+}
+
+func (f family) permitPublish(c *conn, operands [][]byte) string {
+	channel, payload := operands[0], operands[1]
+	switch {
+	case tooLongName(channel):
+		return errChannelTooLong
+	case len(payload) > pubsub.MaxPayloadBytes:
+		return errMessageTooLarge
+	}
+	return refusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, channel, false))
+}

@@ -1,0 +1,57 @@
+package resp
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/pubsub"
+)
+
+// maxPublishingBytes is how much a connection publishes before it waits for the other routers.
+const maxPublishingBytes = 64 << 10
+
+// publishing holds the messages whose receivers are not counted yet. Their replies are inserted
+// before the next flush, so a pipeline shares its round trips to the other routers.
+type publishing struct {
+	calls []publication
+	bytes int
+}
+
+type publication struct {
+	call *pubsub.Call
+	at   int // offset of the reply in the connection's writer; negative for a script's message
+}
+
+// publish runs in the order of replies, and so after the earlier writes of its pipeline.
+func (f family) publish(c *conn, w *writer, args [][]byte) {
+	// Without copies a small queued message would keep a whole arena of the reader.
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(args[1]), Payload: bytes.Clone(args[2])}
+	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
+	if w == &c.writer {
+		p.at = len(w.buf)
+	}
+	c.publishing.calls = append(c.publishing.calls, p)
+	if c.publishing.bytes += sizeOf(args); c.publishing.bytes >= maxPublishingBytes {
+		c.completePublishing()
+	}
+}
+
+func (f family) previewPublish(c *conn, w *writer, args [][]byte) {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_RECEIVERS, Kind: f.kind, Name: bytes.Clone(args[1])}
+	w.int(c.server.config.Mesh.Start(op).Wait().Count)
+}
+
+// completePublishing waits for the counts, and inserts them between the other replies.
+func (c *conn) completePublishing() {
+	w := &c.writer
+	others, copied := bytes.Clone(w.buf), 0
+	w.buf = w.buf[:0]
+	for _, p := range c.publishing.calls {
+		if receivers := p.call.Wait().Count; p.at >= 0 {
+			w.buf, copied = append(w.buf, others[copied:p.at]...), p.at
+			w.int(receivers)
+		}
+	}
+	w.buf = append(w.buf, others[copied:]...)
+	c.publishing = publishing{}
+}

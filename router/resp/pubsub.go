@@ -1,0 +1,106 @@
+package resp
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/pubsub"
+)
+
+var errTooManyNames = fmt.Sprintf("ERR a router has more than %d bytes of such names: give a narrower pattern, or see INFO stats", pubsub.MaxListBytes)
+
+// pubsubCommand reports on the subscriptions of all routers. It hides the channels that the user
+// may not subscribe to.
+func pubsubCommand() command {
+	sub := func(name string, arity int, since, summary string, run func(*conn, *writer, [][]byte)) command {
+		return command{
+			name: "pubsub|" + name, arity: arity, flags: "pubsub loading stale", categories: "pubsub",
+			group: "pubsub", since: since, complexity: "O(N) where N is the number of names", summary: summary, local: run,
+		}
+	}
+	usage := sub("help", 2, "6.2.0", "List the subcommands", help("PUBSUB",
+		"CHANNELS [<pattern>]", "List the channels with subscribers.", "NUMPAT", "Count the subscribed patterns.",
+		"NUMSUB [<channel> ...]", "Count the subscribers of channels.", "SHARDCHANNELS [<pattern>]", "List the shard channels with subscribers.",
+		"SHARDNUMSUB [<channel> ...]", "Count the subscribers of shard channels."))
+	usage.flags, usage.categories, usage.complexity = "loading stale", "", "O(1)"
+	plain, sharded := familyOf(pubsub.Channel), familyOf(pubsub.ShardChannel)
+	return command{
+		name: "pubsub", arity: -2, group: "pubsub", since: "2.8.0", complexity: "Depends on subcommand.", summary: "Commands about subscriptions",
+		subs: []command{
+			sub("channels", -2, "2.8.0", "List the channels with subscribers", plain.listChannels),
+			sub("numsub", -2, "2.8.0", "Count the subscribers of channels", plain.countSubscribers),
+			sub("numpat", 2, "2.8.0", "Count the subscribed patterns", runNumPat),
+			sub("shardchannels", -2, "7.0.0", "List the shard channels with subscribers", sharded.listChannels),
+			sub("shardnumsub", -2, "7.0.0", "Count the subscribers of shard channels", sharded.countSubscribers),
+			usage,
+		},
+	}
+}
+
+func (f family) listChannels(c *conn, w *writer, args [][]byte) {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: f.kind}
+	if len(args) > 3 {
+		w.fail("ERR unknown subcommand or wrong number of arguments for '" + shown(args[1], 128) + "'. Try PUBSUB HELP.")
+		return
+	}
+	if len(args) == 3 {
+		op.Verb, op.Name = relaypb.Verb_VERB_LIST_MATCHING, args[2]
+	}
+	names, errText := c.listNames(op)
+	if errText != "" {
+		w.fail(errText)
+		return
+	}
+	w.array(len(names))
+	for _, name := range names {
+		w.bulk(name)
+		w.spill()
+	}
+}
+
+func runNumPat(c *conn, w *writer, _ [][]byte) {
+	names, errText := c.listNames(&relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: pubsub.Pattern})
+	if errText != "" {
+		w.fail(errText)
+		return
+	}
+	w.int(int64(len(names)))
+}
+
+func (c *conn) listNames(op *relaypb.Op) (names [][]byte, errText string) {
+	if tooLongName(op.Name) {
+		return nil, errChannelTooLong
+	}
+	result := c.server.config.Mesh.Start(op).Wait()
+	if result.Truncated {
+		return nil, errTooManyNames
+	}
+	names = slices.DeleteFunc(result.Names, func(name []byte) bool { return !c.caller.MayReceive(name) })
+	slices.SortFunc(names, bytes.Compare)
+	return slices.CompactFunc(names, bytes.Equal), ""
+}
+
+func (f family) countSubscribers(c *conn, w *writer, args [][]byte) {
+	w.array(2 * len(args[2:]))
+	for names := range slices.Chunk(args[2:], window) {
+		calls := make([]*pubsub.Call, len(names))
+		for i, name := range names {
+			if !tooLongName(name) && c.caller.MayReceive(name) {
+				calls[i] = c.server.config.Mesh.Start(&relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_SUBSCRIBERS, Kind: f.kind, Name: name})
+			}
+		}
+		for i, call := range calls {
+			var count int64
+			if call != nil {
+				count = call.Wait().Count
+			}
+			w.bulk(names[i])
+			w.int(count)
+		}
+		w.spill()
+	}
+}
+
+func tooLongName(name []byte) bool { return len(name) > pubsub.MaxNameBytes }
