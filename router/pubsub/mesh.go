@@ -121,7 +121,14 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	})
 }
 
-func (m *Mesh) removeIfUnlisted(p *peer) bool {
+// removeIfGone removes an unreachable router that is unlisted. One that may still retry a request
+// stays, because its sequence prevents a second delivery.
+func (m *Mesh) removeIfGone(p *peer) bool {
+	p.receiving.Lock()
+	defer p.receiving.Unlock()
+	if time.Since(p.receivedAt) < 3*m.config.RetryTime {
+		return false
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !p.listed {

@@ -31,8 +31,9 @@ type peer struct {
 	bytes   int
 	lagging bool // it has failed or was late: messages are queued, but clients do not wait
 
-	receiving sync.Mutex
-	received  uint64 // the sequence of its last request
+	receiving  sync.Mutex
+	received   uint64 // the sequence of its last request
+	receivedAt time.Time
 }
 
 // batch is one request. peer.mu guards it; ops are constant once it is sealed, and results once
@@ -92,7 +93,7 @@ func (p *peer) batchFor(size int) *batch {
 	return p.queue[len(p.queue)-1]
 }
 
-// run sends until the mesh closes, or the router is both unreachable and unlisted.
+// run sends until the mesh closes, or the router is gone.
 func (p *peer) run() {
 	m, warned := p.mesh, false
 	probe := time.NewTicker(m.config.RetryTime)
@@ -100,7 +101,7 @@ func (p *peer) run() {
 	for m.ctx.Err() == nil {
 		results, err := p.send(p.next())
 		if err != nil {
-			if m.ctx.Err() != nil || m.removeIfUnlisted(p) {
+			if m.ctx.Err() != nil || m.removeIfGone(p) {
 				return
 			}
 			m.dropped.Add(p.discard())

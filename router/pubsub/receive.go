@@ -22,7 +22,7 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	if r.Sequence <= p.received {
 		return response, nil
 	}
-	p.received = r.Sequence
+	p.received, p.receivedAt = r.Sequence, time.Now()
 	for _, op := range r.Ops {
 		response.Results = append(response.Results, m.hub.run(op))
 	}
