@@ -21,6 +21,8 @@ type fakePlacement struct {
 	fails error
 	// halted, if any, is why nothing is planned.
 	halted string
+	// stopRemarks, if any, are the answers of Why, one after the other.
+	stopRemarks []string
 	// operators, if any, are the answers of ListOperators, one after the other.
 	operators []*pdpb.ListOperatorsResponse
 }
@@ -85,6 +87,9 @@ func (f *fakePlacement) SteerScheduler(_ context.Context, r *pdpb.SteerScheduler
 
 func (f *fakePlacement) Why(_ context.Context, r *pdpb.WhyRequest) (*pdpb.WhyResponse, error) {
 	f.asked = append(f.asked, r)
+	if n := len(f.stopRemarks); n > 0 {
+		return &pdpb.WhyResponse{Remarks: []*pdpb.Remark{{Scheduler: "stop", Text: f.stopRemarks[min(n, len(f.asked))-1]}}}, nil
+	}
 	return &pdpb.WhyResponse{Remarks: []*pdpb.Remark{{
 		Scheduler: "repair", Text: "looks for a store",
 		Candidates: []*pdpb.Verdict{{Store: 4}, {Store: 5, Filter: "disk", Why: "it is full"}},
