@@ -1,5 +1,6 @@
 # Three storage nodes, a placement driver and a router on one machine. For more
-# than a trial, run each storage node on a machine of its own.
+# than a trial, run each storage node on a machine of its own. docs/containers.md
+# shows how to get the authority and the administrator's password.
 #
 # The Raft logs are in the host's /dev/shm, so that they outlive the containers:
 # each store makes its directory there, /dev/shm/miruvor-7400/<cluster>/<store>.
@@ -7,60 +8,101 @@
 # Docker recreates it writable only by root. With miruvor-pd --raft-log=disk each log
 # is stored beside its data.
 
-version: "3.8"
-
 x-process: &process
   image: miruvor
   restart: always
   stop_grace_period: 30s
+  depends_on:
+    setup: {condition: service_completed_successfully}
+  environment:
+    MIRUVOR_TLS_CA: /etc/miruvor/ca.pem
+    MIRUVOR_TLS_CERT: /etc/miruvor/node.pem
+    MIRUVOR_TLS_KEY: /etc/miruvor/node.key
+    MIRUVOR_TLS_REQUIRE_ROLE: "true"
+    MIRUVOR_TLS_CLIENT_AUTH: optional
+    # For miructl.
+    MIRUVOR_PROFILE: /etc/miruvor/profile.yaml
+    MIRUVOR_PASSWORD_FILE: /etc/miruvor/admin-password
 
 services:
+  # Creates the authority and the password once, and renews the certificate at every `up`.
+  setup:
+    image: miruvor
+    command:
+      - sh
+      - -ec
+      - |
+        cd /etc/miruvor
+        [ -e /data/ca.pem ] || miructl certs init --dir /data
+        miructl certs issue node pd store-1 store-2 store-3 router --dir /data
+        cp /data/ca.pem /data/node.pem /data/node.key .
+        printf 'tls_%s: /etc/miruvor/%s\n' ca ca.pem cert node.pem key node.key >profile.yaml
+        umask 077
+        [ -s admin-password ] || head -c 18 /dev/urandom | base64 | tr +/ xy >admin-password
+        sync . ./*
+    volumes:
+      - authority:/data
+      - secrets:/etc/miruvor
+
   pd:
     <<: *process
     command: >-
       miruvor-pd --name=pd-1 --data-dir=/data --addr=0.0.0.0:7510 --advertise-addr=pd:7510
-      --metrics-addr=0.0.0.0:7513 --initial-stores=3
+      --metrics-addr=0.0.0.0:7513 --initial-stores=3 --admin-password-file=/etc/miruvor/admin-password --memory=256MiB
     volumes:
       - pd:/data
+      - secrets:/etc/miruvor:ro
 
   store-1:
     <<: *process
     command: >-
       miruvor-kvnode --data-dir=/data --addr=0.0.0.0:7610 --advertise-addr=store-1:7610
-      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-1
+      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-1 --memory=1GiB
     volumes:
       - store-1:/data
+      - secrets:/etc/miruvor:ro
       - /dev/shm:/dev/shm
 
   store-2:
     <<: *process
     command: >-
       miruvor-kvnode --data-dir=/data --addr=0.0.0.0:7610 --advertise-addr=store-2:7610
-      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-2
+      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-2 --memory=1GiB
     volumes:
       - store-2:/data
+      - secrets:/etc/miruvor:ro
       - /dev/shm:/dev/shm
 
   store-3:
     <<: *process
     command: >-
       miruvor-kvnode --data-dir=/data --addr=0.0.0.0:7610 --advertise-addr=store-3:7610
-      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-3
+      --metrics-addr=0.0.0.0:7611 --pd=pd:7510 --label=host=store-3 --memory=1GiB
     volumes:
       - store-3:/data
+      - secrets:/etc/miruvor:ro
       - /dev/shm:/dev/shm
 
   router:
     <<: *process
     command: >-
       miruvor-router --addr=0.0.0.0:7400 --advertise-addr=router:7400
-      --redis-addr=0.0.0.0:7401 --http-addr=0.0.0.0:7402 --metrics-addr=0.0.0.0:7403 --pd=pd:7510
+      --redis-addr=0.0.0.0:7401 --http-addr=0.0.0.0:7402 --metrics-addr=0.0.0.0:7403 --pd=pd:7510 --memory=512MiB
+    healthcheck:
+      # The node certificate keeps working when the password is changed.
+      test: [CMD, env, -u, MIRUVOR_PASSWORD_FILE, miructl, cluster, health]
+      interval: 10s
+      start_period: 1m
+    volumes:
+      - secrets:/etc/miruvor:ro
     ports:
       - "127.0.0.1:7400:7400"
       - "127.0.0.1:7401:7401"
       - "127.0.0.1:7402:7402"
 
 volumes:
+  authority:
+  secrets:
   pd:
   store-1:
   store-2:

@@ -1,4 +1,4 @@
-# Builds one image with every binary; compose chooses which one runs.
+# Builds one image with every binary; the compose file and the chart choose which one runs.
 #
 #     docker build -t miruvor -f deploy/docker/Dockerfile .
 
@@ -14,8 +14,10 @@ RUN make build
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends librocksdb7.8 ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
-    && adduser --system --group --uid 7400 --no-create-home miruvor \
-    && install -d -o miruvor -g miruvor /data
+    && groupadd --gid 7400 miruvor \
+    && useradd --uid 7400 --gid 7400 --no-create-home --shell /usr/sbin/nologin miruvor \
+    && install -d -o miruvor -g miruvor /data /etc/miruvor
 COPY --from=build /src/bin/miruvor-pd /src/bin/miruvor-kvnode /src/bin/miruvor-router /src/bin/miructl /src/bin/miruload /usr/local/bin/
-USER miruvor
+# Kubernetes can check runAsNonRoot only for a number.
+USER 7400:7400
 VOLUME /data

@@ -95,7 +95,7 @@ func TestEndToEndComposeAcceptsTheFile(t *testing.T) {
 		t.Skip("needs docker-compose (apt-get install docker-compose)")
 	}
 	out, err := exec.Command(compose, "-f", filepath.Join(deployDir, "compose/compose.yaml"), "config", "--services").CombinedOutput()
-	if got := strings.Fields(string(out)); err != nil || len(got) != 5 {
+	if got := strings.Fields(string(out)); err != nil || len(got) != 6 {
 		t.Errorf("docker-compose config: %v, services %v", err, got)
 	}
 }
