@@ -26,6 +26,8 @@ BENCHSTAT := $(TOOLS)/benchstat
 GRPCURL := $(TOOLS)/grpcurl
 APIDIFF := $(TOOLS)/apidiff
 NFPM := $(TOOLS)/nfpm
+# The absolute path of an installed helm saves building one.
+HELM ?= $(TOOLS)/helm
 
 PREFIX ?= /usr/local
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
@@ -64,7 +66,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build install dist package-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-scripts bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
+.PHONY: help deps build install dist package-test chart-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-scripts bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -85,6 +87,9 @@ dist: deps $(NFPM) ## Build a Debian package and a tarball with static binaries 
 
 package-test: dist ## Follow docs/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
 	scripts/package-test $(DEBIAN_ROOT)
+
+chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
+	HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -C tools/chart -count=1 -v -parallel 4 -timeout 20m .
 
 rocksdb: deps ## Build Debian's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
@@ -235,6 +240,12 @@ $(APIDIFF): tools/apidiff/go.mod tools/apidiff/go.sum
 	@echo "building apidiff (once)"
 	@mkdir -p $(TOOLS)
 	@$(GO) build -C tools/apidiff -o $(APIDIFF) golang.org/x/exp/cmd/apidiff
+	@touch $@
+
+$(TOOLS)/helm: tools/chart/go.mod tools/chart/go.sum
+	@echo "building helm (once)"
+	@mkdir -p $(TOOLS)
+	@$(GO) build -C tools/chart -o $(TOOLS)/ tool
 	@touch $@
 
 $(NFPM): tools/nfpm/go.mod tools/nfpm/go.sum

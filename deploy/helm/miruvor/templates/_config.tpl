@@ -1,0 +1,74 @@
+{{/* The files of /etc/miruvor/config. Takes (list $ component). */}}
+{{- define "miruvor.files" -}}
+{{- $ := first . }}
+{{- $component := last . }}
+{{- $values := get $.Values $component }}
+
+{{- $drivers := list }}
+{{- $etcdClients := list }}
+{{- $members := list }}
+{{- range until (int $.Values.pd.replicas) }}
+  {{- $pod := printf "%s-pd-%d" (include "miruvor.name" $) . }}
+  {{- $host := print $pod "." (include "miruvor.domain" $) }}
+  {{- $drivers = append $drivers (print $host ":7510") }}
+  {{- $etcdClients = append $etcdClients (print $host ":7511") }}
+  {{- $members = append $members (print $pod "=" $host ":7512") }}
+{{- end -}}
+
+miruvor.yaml: |
+  tls-ca: /etc/miruvor/certs/ca.crt
+  tls-cert: /etc/miruvor/certs/tls.crt
+  tls-key: /etc/miruvor/certs/tls.key
+  tls-require-role: true
+  tls-client-auth: {{ $.Values.tls.clientAuth }}
+  {{- if eq $component "pd" }}
+  pd:
+    addr: 0.0.0.0:7510
+    metrics-addr: 0.0.0.0:7513
+    data-dir: /data/pd
+    {{- if $values.join }}
+    join: {{ toJson $etcdClients }}
+    {{- else }}
+    initial-cluster: {{ toJson $members }}
+    {{- end }}
+    admin-password-file: /etc/miruvor/admin/password
+    shards: {{ $.Values.shards }}
+    raft-log: {{ $.Values.raft.log }}
+    wal-sync: {{ $.Values.wal.sync }}
+  {{- else if eq $component "store" }}
+  kvnode:
+    addr: 0.0.0.0:7610
+    metrics-addr: 0.0.0.0:7611
+    data-dir: /data/kvnode
+    pd: {{ toJson $drivers }}
+  {{- else }}
+  router:
+    addr: 0.0.0.0:7400
+    redis-addr: 0.0.0.0:7401
+    http-addr: 0.0.0.0:7402
+    metrics-addr: 0.0.0.0:7403
+    pd: {{ toJson $drivers }}
+    {{- if not (hasKey $values.config "leave-delay") }}
+    leave-delay: 5s
+    {{- end }}
+  {{- end }}
+    memory: {{ $values.memory }}
+    {{- range $flag, $value := $values.config }}
+    {{ $flag }}: {{ toJson $value }}
+    {{- end }}
+profile.yaml: |
+  endpoints: {{ toJson $drivers }}
+  tls_ca: /etc/miruvor/certs/ca.crt
+  tls_cert: /etc/miruvor/certs/tls.crt
+  tls_key: /etc/miruvor/certs/tls.key
+  {{- if eq $component "pd" }}
+  password_file: /etc/miruvor/admin/password
+  {{- end }}
+{{- end }}
+
+{{/* The values that an existing cluster cannot change. */}}
+{{- define "miruvor.fixed" -}}
+{{- with .Values -}}
+shards={{ .shards }},raft.log={{ .raft.log }},wal.sync={{ .wal.sync }},pd.replicas={{ .pd.replicas }},clusterDomain={{ .clusterDomain }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,141 @@
+{{/* Takes (list $ component). */}}
+{{- define "miruvor.pod" -}}
+{{- $ := first . }}
+{{- $component := last . }}
+{{- $values := get $.Values $component }}
+{{- $pd := eq $component "pd" }}
+{{- $store := eq $component "store" }}
+{{- $logInMemory := and $store (eq $.Values.raft.log "memory") }}
+{{- $ports := get (dict
+  "pd" (dict "rpc" 7510 "etcd-client" 7511 "etcd-peer" 7512 "metrics" 7513)
+  "store" (dict "rpc" 7610 "metrics" 7611)
+  "router" (dict "rpc" 7400 "redis" 7401 "https" 7402 "metrics" 7403)) $component -}}
+metadata:
+  labels:
+    {{- merge (include "miruvor.selector" . | fromYaml) ($values.podLabels | default dict) | toYaml | nindent 4 }}
+  annotations:
+    {{- $own := dict "checksum/config" (include "miruvor.files" . | sha256sum) "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
+    {{- mergeOverwrite $own ($values.podAnnotations | default dict) | toYaml | nindent 4 }}
+spec:
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  securityContext: {{ toJson $.Values.podSecurityContext }}
+  {{- with $.Values.image.pullSecrets }}
+  imagePullSecrets: {{ toJson . }}
+  {{- end }}
+  {{- range $key, $value := pick $values "nodeSelector" "tolerations" "priorityClassName" }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  affinity:
+    {{- with $values.nodeAffinity }}
+    nodeAffinity: {{ toJson . }}
+    {{- end }}
+    podAntiAffinity:
+      {{- include "miruvor.antiAffinity" . | nindent 6 }}
+  {{- /* After its hook, a store needs time to save the tail of its log to the data volume. */}}
+  terminationGracePeriodSeconds: {{ add 90 ($values.stopWaitSeconds | default 0) }}
+  containers:
+    - name: {{ $component }}
+      image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag }}"
+      imagePullPolicy: {{ $.Values.image.pullPolicy }}
+      command:
+        - miruvor-{{ ternary "kvnode" $component $store }}
+        - --config=/etc/miruvor/config/miruvor.yaml
+        - --advertise-addr=$(ADDRESS)
+        {{- if $pd }}
+        - --name=$(POD)
+        {{- else if $store }}
+        - --label=host=$(NODE),zone=$(ZONE)
+        {{- end }}
+      env:
+        - name: POD
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: ADDRESS
+          value: $(POD).{{ include "miruvor.domain" $ }}:{{ $ports.rpc }}
+        - name: MIRUVOR_PROFILE
+          value: /etc/miruvor/config/profile.yaml
+        {{- if $store }}
+        - name: NODE
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        - name: ZONE
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+        {{- end }}
+      ports:
+        {{- range $name, $port := $ports }}
+        - {name: {{ $name }}, containerPort: {{ $port }}}
+        {{- end }}
+      resources:
+        requests: {cpu: {{ quote $values.cpu }}, memory: {{ $values.memory }}}
+        limits: {memory: {{ $values.memory }}}
+      # /healthz depends on neither recovery nor other processes.
+      livenessProbe:
+        httpGet: {path: /healthz, port: metrics}
+        periodSeconds: 10
+        timeoutSeconds: 10
+        failureThreshold: 12
+        terminationGracePeriodSeconds: 30
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+        initialDelaySeconds: {{ $.Values.dnsCacheSeconds }}
+        periodSeconds: 5
+        timeoutSeconds: 5
+      {{- if $store }}
+      # The previous pod may be ready before it has caught up. SIGTERM then drains leaders and requests.
+      lifecycle:
+        preStop:
+          exec:
+            command: [sh, -c, 'exec miructl store ok-to-stop "$ADDRESS" --wait={{ int $values.stopWaitSeconds }}s --timeout=30s']
+      {{- end }}
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: {drop: [ALL]}
+      terminationMessagePolicy: FallbackToLogsOnError
+      volumeMounts:
+        - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
+        - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
+        {{- if $pd }}
+        - {name: admin, mountPath: /etc/miruvor/admin, readOnly: true}
+        {{- end }}
+        {{- if $values.storage }}
+        - {name: data, mountPath: /data}
+        {{- end }}
+        {{- if $logInMemory }}
+        - {name: raft-log, mountPath: /dev/shm}
+        {{- end }}
+  volumes:
+    - name: config
+      configMap: {name: {{ include "miruvor.name" $ }}-{{ $component }}}
+    - name: certs
+      secret: {secretName: {{ include "miruvor.tlsSecret" $ | quote }}, defaultMode: 0600}
+    {{- if $pd }}
+    - name: admin
+      secret:
+        secretName: {{ include "miruvor.adminSecret" $ | quote }}
+        defaultMode: 0600
+        items: [{key: password, path: password}]
+    {{- end }}
+    {{- if $logInMemory }}
+    # The size reserves nothing. The store keeps the log within its share of --memory.
+    - name: raft-log
+      emptyDir: {medium: Memory, sizeLimit: {{ $values.memory }}}
+    {{- end }}
+{{- end }}
+
+{{/* Takes (list $ component). Routers hold no replica, so they may always share a node. */}}
+{{- define "miruvor.antiAffinity" -}}
+{{- $strictness := (first .).Values.antiAffinity }}
+{{- $router := eq (last .) "router" }}
+{{- $selector := dict "matchLabels" (include "miruvor.selector" . | fromYaml) }}
+{{- $required := list }}
+{{- $preferred := list }}
+{{- range $level, $key := dict "node" "kubernetes.io/hostname" "zone" "topology.kubernetes.io/zone" }}
+  {{- $term := dict "topologyKey" $key "labelSelector" $selector }}
+  {{- if and (eq (get $strictness $level) "required") (not $router) }}
+    {{- $required = append $required $term }}
+  {{- else }}
+    {{- $preferred = append $preferred (dict "weight" 100 "podAffinityTerm" $term) }}
+  {{- end }}
+{{- end }}
+{{- dict "requiredDuringSchedulingIgnoredDuringExecution" $required "preferredDuringSchedulingIgnoredDuringExecution" $preferred | toYaml }}
+{{- end }}

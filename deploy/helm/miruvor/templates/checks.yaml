@@ -1,0 +1,38 @@
+{{- /* Refuses what values.schema.json cannot express. Renders nothing. */}}
+{{- $name := include "miruvor.name" . }}
+
+{{- if not (and .Values.image.repository .Values.image.tag) }}
+  {{- fail "set image.repository and image.tag: build deploy/docker/Dockerfile and push it to your registry" }}
+{{- end }}
+
+{{- /* The name of a StatefulSet has at most 52 characters. */}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" $name) }}
+  {{- fail (printf "%s must start with a letter, and have at most 45 characters and no dot: choose another release name" $name) }}
+{{- end }}
+
+{{- if and .Values.tls.existingSecret .Values.tls.issuerRef }}
+  {{- fail "tls.existingSecret and tls.issuerRef exclude each other: remove one" }}
+{{- end }}
+
+{{- range $component, $leastMi := dict "pd" 128 "store" 512 "router" 256 }}
+  {{- $values := get $.Values $component }}
+  {{- if and (hasSuffix "Mi" $values.memory) (lt (atoi (trimSuffix "Mi" $values.memory)) $leastMi) }}
+    {{- fail (printf "%s.memory is %s: give it at least %dMi" $component $values.memory $leastMi) }}
+  {{- end }}
+  {{- $files := include "miruvor.files" (list $ $component) }}
+  {{- range $flag, $_ := $values.config }}
+    {{- if or (has $flag (list "name" "advertise-addr" "label")) (gt (len (splitList (print " " $flag ": ") $files)) 2) }}
+      {{- fail (printf "the chart sets %s itself: remove it from %s.config, and see values.yaml" $flag $component) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-store") }}
+  {{- $fixed := dig "metadata" "annotations" "miruvor/fixed" "" . }}
+  {{- if and $fixed (ne $fixed (include "miruvor.fixed" $)) }}
+    {{- fail (printf "this cluster was created with %s: keep these values, or restore a backup into a new release" $fixed) }}
+  {{- end }}
+  {{- if gt (sub .spec.replicas $.Values.store.replicas) 1 }}
+    {{- fail (printf "there are %v stores: drain the last one and lower store.replicas by one at a time" .spec.replicas) }}
+  {{- end }}
+{{- end }}

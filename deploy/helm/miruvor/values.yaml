@@ -1,0 +1,75 @@
+# docs/kubernetes.md explains how to install and operate the chart.
+
+image:
+  # Required: build deploy/docker/Dockerfile and push it to your registry.
+  repository: ""
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as [{name: registry}]
+
+# Fixed when the cluster is created. See docs/guarantees.md#power-failures.
+shards: 16
+raft:
+  log: memory # or disk
+wal:
+  sync: interval # or always, never
+clusterDomain: cluster.local
+
+# A new pod has a new IP address. It is not ready until DNS caches have dropped the old one.
+dnsCacheSeconds: 30
+
+# Whether two stores, or two placement drivers, must be apart: required or preferred.
+antiAffinity:
+  node: required
+  zone: preferred
+
+# Without existingSecret or issuerRef, the chart creates an authority and a certificate.
+tls:
+  existingSecret: "" # with the keys ca.crt, tls.crt and tls.key
+  issuerRef: {} # of cert-manager, such as {kind: Issuer, name: miruvor}
+  days: 730
+  # Further names and addresses that clients connect to.
+  dnsNames: []
+  ipAddresses: []
+  clientAuth: optional # require: clients also need a certificate
+
+# Without existingSecret, the user admin gets a random password.
+admin:
+  existingSecret: "" # with the key password
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 7400
+  runAsGroup: 7400
+  fsGroup: 7400
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# In the sections below, cpu is a request. memory, in Mi or Gi, is request, limit and --memory.
+# config holds further flags of the daemon, such as {log-format: json}. Each section also takes
+# nodeSelector, nodeAffinity, tolerations, priorityClassName, podLabels and podAnnotations.
+pd:
+  replicas: 3 # 1, 3 or 5; fixed
+  cpu: 100m
+  memory: 512Mi
+  storage: {size: 4Gi, className: ""}
+  join: false # a driver with an empty volume joins the others; never for a new cluster
+  config: {}
+
+store:
+  replicas: 3
+  cpu: 500m
+  memory: 2Gi # includes the Raft log
+  storage: {size: 20Gi, className: ""}
+  stopWaitSeconds: 600 # how long a stopping pod waits for the other stores to catch up
+  config: {}
+
+router:
+  replicas: 2
+  cpu: 250m
+  memory: 1Gi
+  config: {}

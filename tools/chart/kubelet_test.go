@@ -1,0 +1,127 @@
+package chart
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	core "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+)
+
+var setNames = []string{"miruvor-pd", "miruvor-store", "miruvor-router"}
+
+// kubelet runs the pods of a release by their rendered specification.
+type kubelet struct {
+	*host
+	release
+	pods map[string]*pod
+}
+
+type pod struct {
+	*container
+	spec    core.Container
+	started time.Time
+}
+
+// startMissing creates the pods that do not exist, and waits until all are ready.
+func (k *kubelet) startMissing() {
+	for name, set := range k.sets {
+		for i := range int(*set.Spec.Replicas) {
+			if k.pods[fmt.Sprint(name, "-", i)] == nil {
+				k.startPod(name, i)
+			}
+		}
+	}
+	for _, p := range k.pods {
+		k.until(p.name+" is ready", func() error { return p.probe(p.spec.ReadinessProbe) })
+	}
+}
+
+func (k *kubelet) startPod(setName string, ordinal int) *pod {
+	set, name := k.sets[setName].Spec, fmt.Sprint(setName, "-", ordinal)
+	if s := k.services[set.ServiceName].Spec; s.ClusterIP != core.ClusterIPNone || !s.PublishNotReadyAddresses || !selects(s.Selector, set.Template.Labels) {
+		k.t.Fatalf("%s has no DNS name before it is ready", name)
+	}
+	p := &pod{k.create(name + "." + set.ServiceName + ".db.svc.cluster.local"), set.Template.Spec.Containers[0], time.Now()}
+	for _, m := range p.spec.VolumeMounts {
+		if claims := set.VolumeClaimTemplates; len(claims) > 0 && claims[0].Name == m.Name {
+			p.mount(k.volume(name), m.MountPath, "bind")
+			continue
+		}
+		volumes := set.Template.Spec.Volumes
+		k.project(p, m.MountPath, volumes[slices.IndexFunc(volumes, func(v core.Volume) bool { return v.Name == m.Name })])
+	}
+	fields := map[string]string{"metadata.name": name, "spec.nodeName": fmt.Sprint("node-", ordinal)}
+	var known []string
+	for _, e := range p.spec.Env {
+		value := strings.NewReplacer(known...).Replace(e.Value)
+		if e.ValueFrom != nil {
+			value = fields[e.ValueFrom.FieldRef.FieldPath]
+		}
+		known = append(known, "$("+e.Name+")", value)
+		p.env = append(p.env, e.Name+"="+value)
+	}
+	var args []string
+	for _, arg := range p.spec.Command {
+		args = append(args, strings.NewReplacer(known...).Replace(arg))
+	}
+	p.start(args)
+	k.pods[name] = p
+	return p
+}
+
+// project fills a volume that ends with its pod.
+func (k *kubelet) project(p *pod, dir string, v core.Volume) {
+	switch {
+	case v.EmptyDir != nil:
+		p.mount("tmpfs", dir, fmt.Sprint("size=", v.EmptyDir.SizeLimit.Value()))
+	case v.ConfigMap != nil:
+		for file, text := range k.configs[v.ConfigMap.Name].Data {
+			p.write(dir+"/"+file, []byte(text), 0o644)
+		}
+	default:
+		for file, data := range k.secrets[v.Secret.SecretName].Data {
+			p.write(dir+"/"+file, data, os.FileMode(*v.Secret.DefaultMode)|0o440) // fsGroup adds these bits
+		}
+	}
+}
+
+func (k *kubelet) deletePod(name string) {
+	if p := k.pods[name]; p.spec.Lifecycle != nil {
+		check(k.t, p.prints("", p.spec.Lifecycle.PreStop.Exec.Command...))
+	}
+	k.signalPod(name, syscall.SIGTERM)
+}
+
+func (k *kubelet) signalPod(name string, signal syscall.Signal) {
+	k.pods[name].stop(signal)
+	delete(k.pods, name)
+}
+
+// endpoint is where the clients' service sends HTTP requests for a router.
+func (k *kubelet) endpoint(router string) string {
+	service := k.services["miruvor"].Spec
+	if !selects(service.Selector, k.sets["miruvor-router"].Spec.Template.Labels) {
+		k.t.Fatal("the service selects no router")
+	}
+	i := slices.IndexFunc(service.Ports, func(p core.ServicePort) bool { return p.Port == 7402 })
+	return k.pods[router].address(service.Ports[i].TargetPort)
+}
+
+func (p *pod) address(port intstr.IntOrString) string {
+	i := slices.IndexFunc(p.spec.Ports, func(c core.ContainerPort) bool { return c.Name == port.StrVal })
+	return fmt.Sprint(p.ip, ":", p.spec.Ports[i].ContainerPort)
+}
+
+func (p *pod) probe(probe *core.Probe) error {
+	if delay := time.Duration(probe.InitialDelaySeconds) * time.Second; time.Since(p.started) < delay {
+		return fmt.Errorf("the probe starts after %v", delay)
+	}
+	_, err := client{}.do(http.MethodGet, "http://"+p.address(probe.HTTPGet.Port)+probe.HTTPGet.Path, "")
+	return err
+}

@@ -1,0 +1,112 @@
+package chart
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+const custom = "--values=testdata/custom.yaml"
+
+func selects(selector, of map[string]string) bool {
+	return labels.SelectorFromSet(selector).Matches(labels.Set(of))
+}
+
+func TestHelmLintPasses(t *testing.T) {
+	if out, err := helm("lint", "--strict", chartDir); err != nil {
+		t.Fatal(err, out)
+	}
+}
+
+func TestEachComponentHasItsOwnBudgetAndSpreadsOverZones(t *testing.T) {
+	r := render(t)
+	for _, name := range setNames {
+		budget := r.budgets[name].Spec
+		preferred := r.sets[name].Spec.Template.Spec.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution
+		zone := preferred[len(preferred)-1].PodAffinityTerm
+		if budget.MaxUnavailable.IntValue() != 1 || zone.TopologyKey != core.LabelTopologyZone {
+			t.Errorf("%s has the budget %v and the anti-affinity %v", name, budget, zone)
+		}
+		for other, set := range r.sets {
+			for _, selector := range []map[string]string{budget.Selector.MatchLabels, zone.LabelSelector.MatchLabels, r.sets[name].Spec.Selector.MatchLabels} {
+				if got := selects(selector, set.Spec.Template.Labels); got != (other == name) {
+					t.Errorf("%v of %s selects the pods of %s: %v", selector, name, other, got)
+				}
+			}
+		}
+	}
+}
+
+func TestOnlyALogInMemoryGetsAMemoryVolume(t *testing.T) {
+	for log, want := range map[string]bool{"memory": true, "disk": false} {
+		pod := render(t, "--set=store.memory=3Gi,raft.log="+log).sets["miruvor-store"].Spec.Template.Spec
+		got := slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool {
+			return v.EmptyDir != nil && v.EmptyDir.Medium == core.StorageMediumMemory
+		})
+		if limit := pod.Containers[0].Resources.Limits.Memory(); got != want || limit.String() != "3Gi" {
+			t.Errorf("raft.log=%s: memory volume %v, limit %v", log, got, limit)
+		}
+	}
+}
+
+func TestDaemonsAcceptTheirConfiguration(t *testing.T) {
+	for _, r := range []release{render(t), render(t, custom)} {
+		for _, name := range setNames {
+			file := filepath.Join(t.TempDir(), "miruvor.yaml")
+			check(t, os.WriteFile(file, []byte(r.configs[name].Data["miruvor.yaml"]), 0o600))
+			daemon := filepath.Join(os.Getenv("MIRUVOR_BIN"), r.sets[name].Spec.Template.Spec.Containers[0].Command[0])
+			out, err := exec.Command(daemon, "--config", file, "--print-config").CombinedOutput()
+			if err != nil || !bytes.Contains(out, []byte("tls-require-role: true")) {
+				t.Errorf("%s: %v\n%s", name, err, out)
+			}
+		}
+	}
+}
+
+func TestSecretsAreRandomOrComeFromElsewhere(t *testing.T) {
+	password := func() string { return string(render(t).secrets["miruvor-admin"].Data["password"]) }
+	if a, b := password(), password(); a == b || len(a) < 32 {
+		t.Errorf("two installations have the passwords %q and %q", a, b)
+	}
+	r := render(t, custom)
+	var mounted []string
+	for _, v := range r.sets["miruvor-pd"].Spec.Template.Spec.Volumes {
+		if v.Secret != nil {
+			mounted = append(mounted, v.Secret.SecretName)
+		}
+	}
+	if len(r.secrets) > 0 || !slices.Equal(mounted, []string{"our-tls", "our-admin"}) {
+		t.Errorf("with existing secrets: %d created, %v mounted", len(r.secrets), mounted)
+	}
+	r = render(t, "--set=tls.issuerRef.name=ours")
+	spec, _ := r.certificates["miruvor-tls"]["spec"].(map[string]any)
+	if len(r.secrets) != 1 || spec["commonName"] != "miruvor-node" || spec["secretName"] != "miruvor-tls" {
+		t.Errorf("with cert-manager: %d secrets, and the certificate %v", len(r.secrets), spec)
+	}
+}
+
+func TestBadValuesAreRefusedByName(t *testing.T) {
+	for values, want := range map[string]string{
+		"image.tag=":              "image.tag",
+		"store.replcas=4":         "replcas",
+		"store.replicas=2":        "replicas",
+		"pd.replicas=2":           "replicas",
+		"raft.log=ssd":            "disk",
+		"store.memory=2GB":        "memory",
+		"store.memory=256Mi":      "at least 512Mi",
+		"pd.config.raft-log=disk": "sets raft-log itself",
+
+		"tls.existingSecret=a,tls.issuerRef.name=b": "exclude each other",
+	} {
+		if out, err := template("--set=" + values); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: want an error with %q, got %v: %.300s", values, want, err, out)
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package chart
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Go caches /etc/hosts for 5 s, which stands in for the cache of a cluster's DNS.
+const small = "--set=shards=4,dnsCacheSeconds=5,store.memory=512Mi"
+
+const logLost = "log lost; rejoining"
+
+// install starts a release, and returns a client that has written the key greeting.
+func install(h *host, flags ...string) (*kubelet, client) {
+	k := &kubelet{h, render(h.t, append(flags, small)...), map[string]*pod{}}
+	k.startMissing()
+	k.pods["miruvor-pd-0"].awaitHealth()
+	check(h.t, k.pods["miruvor-pd-0"].prints("", "miructl", "kv", "put", "greeting", "greeting"))
+	return k, newClient("miruvor.db.svc", k.secrets["miruvor-tls"].Data["ca.crt"], k.secrets["miruvor-admin"].Data["password"])
+}
+
+func TestPodsWithoutAQuorumAreAliveAndCanStop(t *testing.T) {
+	isolated(t, func(h *host) {
+		k := &kubelet{h, render(t, "--set=dnsCacheSeconds=0"), map[string]*pod{}}
+		for _, name := range setNames {
+			p := k.startPod(name, 0)
+			h.until(name+" is alive", func() error { return p.probe(p.spec.LivenessProbe) })
+			if p.probe(p.spec.ReadinessProbe) == nil {
+				t.Errorf("%s is ready", name)
+			}
+		}
+		store := k.pods["miruvor-store-0"]
+		if err := store.prints("", store.spec.Lifecycle.PreStop.Exec.Command...); err == nil || !strings.Contains(err.Error(), "exit status 5") {
+			t.Errorf("the stop hook: %v", err)
+		}
+	})
+}
+
+func TestARollingUpdateFailsNoWrite(t *testing.T) {
+	isolated(t, func(h *host) {
+		k, app := install(h)
+		router := k.endpoint("miruvor-router-0")
+		app.expectPasswordRequired(t, router)
+		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password"))
+		ctx, stop := context.WithCancel(t.Context())
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		defer stop()
+		var keys []string
+		var slowest time.Duration
+		writer.Go(func() {
+			for pace := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-pace {
+				key, began := fmt.Sprint("key-", len(keys)), time.Now()
+				if err := app.put(router, key); err != nil {
+					t.Error(err)
+					return
+				}
+				keys, slowest = append(keys, key), max(slowest, time.Since(began))
+			}
+		})
+
+		k.deletePod("miruvor-router-1")
+		for _, ordinal := range []string{"2", "1", "0"} {
+			k.deletePod("miruvor-pd-" + ordinal)
+			k.deletePod("miruvor-store-" + ordinal)
+			k.startMissing()
+		}
+		stop()
+		writer.Wait()
+		k.pods["miruvor-pd-0"].awaitHealth()
+		for _, key := range keys {
+			app.expectKey(t, k.endpoint("miruvor-router-1"), key)
+		}
+		for name, p := range k.pods {
+			if strings.Contains(p.output(), logLost) {
+				t.Errorf("%s did not resume from the saved tail of its log", name)
+			}
+		}
+		awaitRouterPeers(k)
+		t.Logf("%d writes, the slowest in %v", len(keys), slowest)
+	})
+}
+
+func awaitRouterPeers(k *kubelet) {
+	for _, name := range []string{"miruvor-router-0", "miruvor-router-1"} {
+		k.until(name+" reaches the other router", func() error {
+			metrics, err := client{}.do(http.MethodGet, "http://"+k.pods[name].ip+":7403/metrics", "")
+			if err == nil && !strings.Contains(metrics, "\nmiruvor_router_pubsub_peers 1\n") {
+				return errors.New("miruvor_router_pubsub_peers is not 1")
+			}
+			return err
+		})
+	}
+}
+
+func TestTheStopHookWaitsForAStoreThatLostItsLog(t *testing.T) {
+	isolated(t, func(h *host) {
+		k, app := install(h, "--set=pd.replicas=1")
+		k.signalPod("miruvor-store-2", syscall.SIGKILL)
+		next := k.pods["miruvor-store-1"]
+		h.until("the loss is noticed", func() error {
+			return next.prints("must not be stopped", "sh", "-c", `! miructl store ok-to-stop "$ADDRESS"`)
+		})
+		hook := next.command(next.spec.Lifecycle.PreStop.Exec.Command...)
+		output, err := hook.StderrPipe()
+		check(t, err)
+		check(t, hook.Start())
+		if line, _ := bufio.NewReader(output).ReadString('\n'); !strings.HasPrefix(line, "waiting:") {
+			t.Fatalf("the hook does not wait: %q", line)
+		}
+
+		k.startMissing()
+		_, _ = io.Copy(io.Discard, output)
+		check(t, hook.Wait())
+		if !strings.Contains(k.pods["miruvor-store-2"].output(), logLost) {
+			t.Error("the killed pod kept its log")
+		}
+		k.signalPod("miruvor-store-1", syscall.SIGTERM)
+		for i := range 20 {
+			check(t, app.put(k.endpoint("miruvor-router-0"), fmt.Sprint("key-", i)))
+		}
+	})
+}
+
+func TestDataSurvivesTheLossOfAllPods(t *testing.T) {
+	for _, log := range []string{"memory", "disk"} {
+		t.Run(log, func(t *testing.T) {
+			isolated(t, func(h *host) {
+				k, app := install(h, "--set=raft.log="+log)
+				for name := range k.pods {
+					k.signalPod(name, syscall.SIGKILL)
+				}
+				k.startMissing()
+				h.until("a write succeeds", func() error { return app.put(k.endpoint("miruvor-router-0"), "again") })
+				app.expectKey(t, k.endpoint("miruvor-router-0"), "greeting")
+			})
+		})
+	}
+}
+
+func TestADriverWithAnEmptyVolumeJoins(t *testing.T) {
+	isolated(t, func(h *host) {
+		k, _ := install(h)
+		k.signalPod("miruvor-pd-0", syscall.SIGKILL)
+		check(t, os.RemoveAll(h.volume("miruvor-pd-0")))
+		k.configs = render(t, small, "--set=pd.join=true").configs
+		k.startMissing()
+		k.deletePod("miruvor-pd-2")
+		k.startMissing()
+		k.pods["miruvor-pd-0"].awaitHealth()
+	})
+}
+
+func TestAStoreWithAnEmptyVolumeReplacesItsPredecessor(t *testing.T) {
+	isolated(t, func(h *host) {
+		k, app := install(h, "--set=pd.replicas=1")
+		driver := k.pods["miruvor-pd-0"]
+		id, err := driver.command("sh", "-c", `set -- $(miructl store ls | grep store-2); printf $1`).Output()
+		check(t, err)
+		k.signalPod("miruvor-store-2", syscall.SIGKILL)
+		check(t, os.RemoveAll(h.volume("miruvor-store-2")))
+		k.startMissing()
+		h.until("the old store is removed", func() error { return driver.prints("", "miructl", "store", "remove", string(id), "--yes") })
+		driver.awaitHealth()
+		k.deletePod("miruvor-store-1")
+		app.expectKey(t, k.endpoint("miruvor-router-0"), "greeting")
+	})
+}

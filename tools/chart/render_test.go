@@ -1,0 +1,96 @@
+package chart
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+	policy "k8s.io/api/policy/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/json"
+	"sigs.k8s.io/yaml"
+)
+
+const chartDir = "../../deploy/helm/miruvor"
+
+// release holds the rendered objects by name.
+type release struct {
+	sets         map[string]apps.StatefulSet
+	services     map[string]core.Service
+	secrets      map[string]core.Secret
+	configs      map[string]core.ConfigMap
+	budgets      map[string]policy.PodDisruptionBudget
+	certificates map[string]map[string]any // of cert-manager
+}
+
+// helm never reads the user's kubeconfig. It returns the errors if it fails.
+func helm(args ...string) (string, error) {
+	base := []string{args[0], "--kubeconfig=" + os.DevNull, "--namespace=db", "--set=image.repository=miruvor,image.tag=test"}
+	cmd := exec.Command(cmp.Or(os.Getenv("HELM"), "helm"), append(base, args[1:]...)...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return string(out) + stderr.String(), err
+	}
+	return string(out), nil
+}
+
+func template(flags ...string) (string, error) {
+	return helm(append([]string{"template", "miruvor", chartDir}, flags...)...)
+}
+
+func render(t *testing.T, flags ...string) (r release) {
+	t.Helper()
+	out, err := template(flags...)
+	if err != nil {
+		t.Fatalf("helm template: %v\n%s", err, out)
+	}
+	for _, text := range strings.Split("\n"+out, "\n---\n")[1:] {
+		var head meta.PartialObjectMetadata
+		check(t, yaml.Unmarshal([]byte(text), &head))
+		switch head.APIVersion + " " + head.Kind {
+		case "apps/v1 StatefulSet":
+			add(t, &r.sets, head.Name, text)
+		case "v1 Service":
+			add(t, &r.services, head.Name, text)
+		case "v1 Secret":
+			add(t, &r.secrets, head.Name, text)
+		case "v1 ConfigMap":
+			add(t, &r.configs, head.Name, text)
+		case "policy/v1 PodDisruptionBudget":
+			add(t, &r.budgets, head.Name, text)
+		case "cert-manager.io/v1 Certificate":
+			add(t, &r.certificates, head.Name, text)
+		default:
+			t.Fatalf("unexpected object:\n%s", text)
+		}
+	}
+	return r
+}
+
+// add decodes as the API server does: unknown and repeated fields are errors, and case matters.
+func add[T any](t *testing.T, objects *map[string]T, name, text string) {
+	t.Helper()
+	data, err := yaml.YAMLToJSONStrict([]byte(text))
+	check(t, err)
+	var object T
+	if unknown, err := json.UnmarshalStrict(data, &object); err != nil || len(unknown) > 0 {
+		t.Fatalf("%T %s: %v %v", object, name, err, unknown)
+	}
+	if *objects == nil {
+		*objects = map[string]T{}
+	}
+	(*objects)[name] = object
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

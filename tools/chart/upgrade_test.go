@@ -1,0 +1,96 @@
+package chart
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"strings"
+	"testing"
+
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// installed serves a release's objects to the chart's lookups, and returns the flags for helm.
+func installed(t *testing.T, r release, flags ...string) []string {
+	resources := func(version string, kinds ...string) meta.APIResourceList {
+		list := meta.APIResourceList{GroupVersion: version}
+		for _, kind := range kinds {
+			list.APIResources = append(list.APIResources, meta.APIResource{Name: strings.ToLower(kind) + "s", Kind: kind, Namespaced: true})
+		}
+		return list
+	}
+	group := func(name string) meta.APIGroup {
+		return meta.APIGroup{Name: name, Versions: []meta.GroupVersionForDiscovery{{GroupVersion: name + "/v1", Version: "v1"}}}
+	}
+	objects := map[string]any{
+		"/version":        map[string]string{"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
+		"/api":            meta.APIVersions{Versions: []string{"v1"}},
+		"/apis":           meta.APIGroupList{Groups: []meta.APIGroup{group("apps"), group("policy")}},
+		"/api/v1":         resources("v1", "Secret", "Service", "ConfigMap"),
+		"/apis/apps/v1":   resources("apps/v1", "StatefulSet"),
+		"/apis/policy/v1": resources("policy/v1", "PodDisruptionBudget"),
+	}
+	for name, secret := range r.secrets {
+		objects["/api/v1/namespaces/db/secrets/"+name] = secret
+	}
+	for name, set := range r.sets {
+		objects["/apis/apps/v1/namespaces/db/statefulsets/"+name] = set
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		object, ok := objects[req.URL.Path]
+		if !ok {
+			http.NotFound(w, req)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(object)
+	}))
+	t.Cleanup(server.Close)
+	t.Setenv("KUBECACHEDIR", t.TempDir())
+	return append(flags, "--dry-run=server", "--is-upgrade", "--disable-openapi-validation", "--kube-apiserver="+server.URL)
+}
+
+func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
+	before := render(t)
+	after := render(t, installed(t, before, "--set=store.replicas=5,router.replicas=3")...)
+	if !reflect.DeepEqual(before.secrets, after.secrets) {
+		t.Error("the secrets changed")
+	}
+	for _, name := range setNames {
+		if !reflect.DeepEqual(before.sets[name].Spec.Template, after.sets[name].Spec.Template) {
+			t.Errorf("scaling restarts %s", name)
+		}
+	}
+}
+
+func TestAnUpgradeRenewsTheCertificateWithTheSameAuthority(t *testing.T) {
+	before := render(t)
+	old := before.secrets["miruvor-tls"]
+	renews := func(flags ...string) bool {
+		now := render(t, installed(t, before, flags...)...).secrets["miruvor-tls"]
+		return bytes.Equal(old.Data["ca.crt"], now.Data["ca.crt"]) && !bytes.Equal(old.Data["tls.crt"], now.Data["tls.crt"])
+	}
+	if !renews("--set=tls.dnsNames={kv.example.com}") {
+		t.Error("not for a new name")
+	}
+	old.Annotations["miruvor/renew-after"] = "2020-01-01"
+	if !renews() {
+		t.Error("not for its age")
+	}
+}
+
+func TestHarmfulUpgradesAreRefused(t *testing.T) {
+	before := render(t, "--set=store.replicas=5")
+	refused := func(values, want string) {
+		if out, err := template(installed(t, before, "--set=store.replicas=5", "--set="+values)...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: want an error with %q, got %v: %.300s", values, want, err, out)
+		}
+	}
+	refused("raft.log=disk", "raft.log=memory")
+	refused("pd.replicas=1", "pd.replicas=3")
+	refused("store.replicas=3", "one at a time")
+	delete(before.secrets, "miruvor-ca")
+	refused("image.tag=next", "miruvor-ca is missing")
+}
