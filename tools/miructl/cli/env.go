@@ -61,7 +61,7 @@ func (e *env) validate(warn func(error)) (err error) {
 		return err
 	}
 	if len(e.endpoints) == 0 {
-		e.endpoints = []string{defaultEndpoint}
+		e.endpoints = []string{localEndpoint()}
 	}
 	if e.timeout <= 0 {
 		return fmt.Errorf("--timeout %v: choose a positive duration, such as 10s", e.timeout)
@@ -71,6 +71,15 @@ func (e *env) validate(warn func(error)) (err error) {
 		return nil
 	}
 	return fmt.Errorf("--output %q: choose table, json or yaml", e.output)
+}
+
+// localEndpoint is defaultEndpoint, or its address on a minimal system that does not know
+// localhost. The name comes first because a certificate may lack the address.
+func localEndpoint() string {
+	if _, err := os.Stat("/etc/hosts"); err != nil {
+		return "127.0.0.1:7400"
+	}
+	return defaultEndpoint
 }
 
 // askPD calls fn with a client of the placement drivers.
