@@ -130,9 +130,12 @@ func (w *writer) keySpecs(c *command) {
 	w.array(1)
 	w.dict(3)
 	w.text("flags")
-	if c.hasFlag("write") || c.keys == countedKeys && !c.hasFlag("readonly") {
+	switch {
+	case c.group == "pubsub":
+		w.words([]string{"not_key"})
+	case c.hasFlag("write") || c.keys == countedKeys && !c.hasFlag("readonly"):
 		w.words([]string{"RW", "access", "update"})
-	} else {
+	default:
 		w.words([]string{"RO", "access"})
 	}
 	w.text("begin_search")
@@ -243,7 +246,7 @@ func runCommandGetKeys(c *conn, w *writer, args [][]byte) {
 		w.fail("ERR Invalid command specified")
 	case errText != "":
 		w.fail("ERR Invalid number of arguments specified for command")
-	case cmd.keys == noKeys:
+	case cmd.keys == noKeys || cmd.group == "pubsub":
 		w.fail("ERR The command has no key arguments")
 	default:
 		keys := cmd.keysOf(args[2:])

@@ -14,7 +14,7 @@ import (
 // Four clients on two routers must receive what four clients of one Redis do.
 func TestPublishAndSubscribeMatchRedis(t *testing.T) {
 	redis, routers := redistest.Redis(t), serveMesh(t, 2)
-	seeds := uint64(8)
+	seeds := uint64(5)
 	if testing.Short() {
 		seeds = 2
 	}

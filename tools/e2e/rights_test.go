@@ -22,6 +22,7 @@ type guardedCluster struct {
 func TestEndToEndRightsHoldOnEveryListener(t *testing.T) {
 	c := startGuarded(t)
 	c.checkTableOfRights()
+	c.checkChannels()
 	c.checkKeyspaceCommands()
 	c.checkRedisLogins()
 	c.checkChangesOnOpenConnections()
@@ -52,6 +53,7 @@ func startGuarded(t *testing.T) *guardedCluster {
 
 	for user, rights := range map[string]string{"reader": "read", "writer": "write", "clerk": "read,write", "owner": "admin"} {
 		c.run("role add "+user, "role grant "+user+" "+rights+" shop/", "user add "+user+" --no-password --role "+user)
+		c.run("role grant " + user + " " + strings.Replace(rights, "admin", "read,write", 1) + " shop/ --channel")
 	}
 	plain := ca.Anonymous()
 	c.ids = map[string]identity{

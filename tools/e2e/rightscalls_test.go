@@ -33,6 +33,7 @@ type connections struct {
 	t      *testing.T
 	router *process
 	header string
+	conn   *grpc.ClientConn
 	unary  kvpb.KVClient
 	stream *client.Client // nil if Open was refused
 	http   *http.Client
@@ -51,7 +52,7 @@ func (id identity) connect(t *testing.T, router *process) *connections {
 		t.Fatal(err)
 	}
 	c := &connections{
-		t: t, router: router, header: dial.Header(id.user, id.password, id.token), unary: kvpb.NewKVClient(conn),
+		t: t, router: router, header: dial.Header(id.user, id.password, id.token), conn: conn, unary: kvpb.NewKVClient(conn),
 		http: &http.Client{Transport: &http.Transport{TLSClientConfig: secure}},
 		redis: redis.NewClient(&redis.Options{
 			Addr: router.redis, Username: id.user, Password: id.password + id.token, TLSConfig: secure,
@@ -158,6 +159,8 @@ func (c *connections) calls() []guardedCall {
 	add("redis", "r", c.commands, "WATCH $key; UNWATCH", "EVAL_RO return(redis.call('get',KEYS[1])) 1 $key", "EVAL return(redis.call('get','$key')) 0")
 	add("redis", "w", c.commands, "MULTI; SET $key 2; EXEC", "EVAL return(redis.call('set',KEYS[1],2)) 1 $key")
 	add("redis", "rw", c.commands, "MULTI; SET $key 2; GET $key; EXEC")
+	add("redis", "r", c.trySubscribe, "SUBSCRIBE $key", "PSUBSCRIBE $key*", "SSUBSCRIBE $key")
+	add("redis", "w", c.commands, "PUBLISH $key 2", "SPUBLISH $key 2", "MULTI; SET $first 2; PUBLISH $key 2; EXEC", "EVAL return(redis.call('publish','$key',2)) 0")
 	return calls
 }
 
