@@ -56,6 +56,11 @@ groups:
         for: 1m
         annotations:
           summary: "the clock of {{ $labels.instance }} is off by {{ $value }} s; from 0.5 s it leads only shards that no other store can lead"
+      - alert: MiruvorMessagesDropped
+        expr: rate(miruvor_router_pubsub_dropped_total[1m]) > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} cannot forward published messages to another router"
       - alert: MiruvorRouterTurnsAway
         expr: sum by (instance, cause) (rate(miruvor_router_turned_away_total[1m])) > 1
         for: 2m
