@@ -1,0 +1,20 @@
+package router
+
+import (
+	"net"
+	"testing"
+)
+
+func TestThePeerAddressHasNoWildcardHost(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for advertised, want := range map[string]string{"": l.Addr().String(), "[::]:7": "127.0.0.1:7", "0.0.0.0:7": "127.0.0.1:7", "router:7": "router:7"} {
+		r := &Router{grpc: &grpcFrontend{listener: l}, config: Config{Advertise: advertised, PD: []string{l.Addr().String()}}}
+		if got := r.peerAddr(t.Context()); got != want {
+			t.Errorf("%q: got %s, want %s", advertised, got, want)
+		}
+	}
+}
