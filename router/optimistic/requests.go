@@ -27,6 +27,20 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	return write.FromTxn(answer), err
 }
 
+// CopyExpiry gives a key that the job has just written the expiry of another. An absolute time
+// would not do: the two keys may go by different clocks, and a new TTL starts only at the commit.
+func (tx *Tx) CopyExpiry(from, to []byte) error {
+	source, e := tx.entries[string(from)], tx.entries[string(to)]
+	if source.expiryMs == 0 {
+		return nil
+	}
+	e.expiryMs, e.now, e.newExpiry = source.expiryMs, source.now, source.newExpiry
+	if e.newExpiry == nil {
+		e.newExpiry = &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: min(source.expiryMs, command.MaxTime)}}
+	}
+	return tx.store(e)
+}
+
 // Holds reports whether all comparisons hold.
 func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	for _, c := range compares {

@@ -86,6 +86,10 @@ func (r *round) attempt(tx *Tx, conflicts int) (done bool, err error) {
 	reads := txn.ElseOps
 	r.turn.extend(txn, conflicts, time.Since(began))
 	response, err := r.runner.call(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+	if err != nil && len(reads) > 0 && kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_TOO_LARGE {
+		tx.reset() // a conflict, whose new values did not fit into the response
+		return false, nil
+	}
 	if err != nil {
 		return false, err
 	}

@@ -31,6 +31,9 @@ var (
 
 // Tx is the state of the keys as the jobs of a round see and change it.
 type Tx struct {
+	// Found, if a job sets it, collects the keys that exist when the job uses them, or that it creates.
+	Found map[string]bool
+
 	runner *Runner // nil while a job is being located
 	hash   partition.Hash
 	first  []byte // key of the current job
@@ -130,6 +133,7 @@ func (tx *Tx) reserve(n int) error {
 func (tx *Tx) load(key []byte) (entry, error) {
 	switch e, used := tx.entries[string(key)]; {
 	case used:
+		tx.recordFound(e)
 		return e, nil
 	case tx.runner == nil:
 		tx.first = key
@@ -171,12 +175,19 @@ func (tx *Tx) store(e entry) error {
 	}
 	tx.entries[key] = e
 	tx.commitBytes += growth
+	tx.recordFound(e)
 	return nil
+}
+
+func (tx *Tx) recordFound(e entry) {
+	if tx.Found != nil && e.exists {
+		tx.Found[string(e.key)] = true
+	}
 }
 
 // begin starts the next job.
 func (tx *Tx) begin(first []byte) {
-	tx.first = first
+	tx.first, tx.Found = first, nil
 	clear(tx.undo)
 }
 

@@ -42,7 +42,7 @@ type batch struct {
 	slow   func(cmd *command, key []byte, took time.Duration)
 	seed   maphash.Seed
 	// observe, if set, sees each answer before its reply is written.
-	observe func(key []byte, answer *kvpb.Response)
+	observe func(asked *keyRequest, answer *kvpb.Response)
 
 	calls []call
 	refs  []ref
@@ -265,7 +265,7 @@ func (b *batch) execute(w *writer) {
 		for range c.refs {
 			answer := b.await(b.refs[at])
 			if b.observe != nil {
-				b.observe(b.refs[at].slot.key, answer)
+				b.observe(&b.refs[at].slot.keyRequest, answer)
 			}
 			answers = append(answers, answer)
 			at++

@@ -3,6 +3,7 @@ package resp
 import (
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/script"
 )
@@ -42,6 +43,8 @@ type scriptCall struct {
 	keys, args [][]byte
 	proto      int
 	readOnly   bool
+
+	buffered int // bytes of the run's largest reply to redis.call, charged to the budget
 
 	// Results of the last run.
 	output      []byte
@@ -102,6 +105,8 @@ func (s *scriptCall) run(j *job) (err error) {
 			return w.buf, err
 		},
 	}, nil)
+	server.budget.Release(budget.Cost(s.buffered))
+	s.buffered = 0
 	if err == nil {
 		err = j.hold(len(s.output))
 	}
@@ -129,9 +134,14 @@ func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
 			w.fail(errText)
 			return nil
 		}
-		if _, err := j.answer(&step); err != nil {
+		size, err := j.answer(&step)
+		if err != nil {
 			return err
 		}
+		if size = max(size, s.buffered); !s.conn.server.budget.TryGrow(s.buffered, size) {
+			return script.Error(errTooMuchHeld)
+		}
+		s.buffered = size
 		step.reply(w, step.answers)
 	}
 	return nil

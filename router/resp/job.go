@@ -24,15 +24,19 @@ type job struct {
 	keys [][]byte
 	body func(*job) error
 
-	tx    *optimistic.Tx // of the current run
-	held  int            // bytes of its replies
-	moved int            // bytes that it read and wrote, for quotas
+	tx    *optimistic.Tx  // of the current run
+	held  int             // bytes of its replies
+	moved int             // bytes that it read and wrote, for quotas
+	found map[string]bool // see Tx.Found; nil unless a missing key is watched
 	err   error
 }
 
 // planJob plans a job. Its body may run several times; committed runs once, after the commit.
 func (c *conn) planJob(keys [][]byte, body func(*job) error, committed reply) ([]keyRequest, reply) {
 	j := &job{conn: c, keys: keys, body: body}
+	if c.batch.observe != nil {
+		j.found = map[string]bool{}
+	}
 	a := keyRequest{job: j, wholeTag: true}
 	if _, ok := optimistic.HashOf(keys); ok {
 		a.key = keys[0]
@@ -63,7 +67,8 @@ func (j *job) start(respond func(*kvpb.Response)) {
 		Keys: j.keys,
 		Run: func(tx *optimistic.Tx) error {
 			j.release()
-			j.tx, j.moved = tx, 0
+			clear(j.found)
+			j.tx, j.moved, tx.Found = tx, 0, j.found
 			return j.body(j)
 		},
 		Done: func(err error) {
@@ -90,13 +95,15 @@ func (j *job) answer(s *step) (size int, err error) {
 	s.answers = s.answers[:0]
 	for _, a := range s.asked {
 		answer := a.certain
-		if a.derive != nil {
-			a.request = a.derive(s.answers)
+		switch {
+		case answer != nil:
+		case a.derive != nil:
+			answer, err = a.derive(j.tx, s.answers)
+		default:
+			answer, err = j.tx.Do(a.request)
 		}
-		if answer == nil {
-			if answer, err = j.tx.Do(a.request); err != nil {
-				return 0, err
-			}
+		if err != nil {
+			return 0, err
 		}
 		if size += answer.SizeVT(); size > maxJobReplyBytes {
 			return 0, errJobReplyTooLarge

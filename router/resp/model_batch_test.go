@@ -26,6 +26,11 @@ func (m *model) batch(r *kvpb.BatchWriteRequest) *kvpb.Response {
 	}
 	if r.Atomic && !a.Applied {
 		m.rows = before
+		for _, undone := range a.Answers {
+			if p := undone.GetPut(); p != nil {
+				p.Applied, p.Version = false, 0
+			}
+		}
 	}
 	a.Applied = a.Applied || !r.Atomic
 	return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: a}}

@@ -21,6 +21,7 @@ type model struct {
 	mu      sync.Mutex
 	rows    map[string]row
 	version uint64
+	skew    time.Duration // of its clock
 	started []*kvpb.Request
 	hold    func(r *kvpb.Request, carryOut func()) bool // true: carryOut is called later
 }
@@ -48,6 +49,8 @@ func (m *model) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Res
 		carryOut()
 	}
 }
+
+func (m *model) now() uint64 { return uint64(time.Now().Add(m.skew).UnixMilli()) }
 
 func (m *model) count() int {
 	m.mu.Lock()
@@ -92,7 +95,7 @@ func (m *model) Status() resp.Status {
 // get finds a record that has not expired. The lock is held.
 func (m *model) get(key string) (row, bool) {
 	r, ok := m.rows[key]
-	if ok && r.expiry != 0 && r.expiry <= uint64(time.Now().UnixMilli()) {
+	if ok && r.expiry != 0 && r.expiry <= m.now() {
 		delete(m.rows, key)
 		return row{}, false
 	}
@@ -110,7 +113,11 @@ func (m *model) apply(r *kvpb.Request) *kvpb.Response {
 	case *kvpb.Request_Get:
 		return m.applyGet(call.Get)
 	case *kvpb.Request_Put:
-		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: m.put(call.Put)}}
+		a := m.put(call.Put)
+		if a.Applied {
+			a.Version = m.version
+		}
+		return &kvpb.Response{Answer: &kvpb.Response_Put{Put: a}}
 	case *kvpb.Request_Delete:
 		old, ok := m.get(string(call.Delete.Key))
 		a := &kvpb.DeleteResponse{Applied: m.holds(call.Delete.Key, call.Delete.Condition), Existed: ok}
@@ -159,7 +166,7 @@ func (m *model) applyGet(r *kvpb.GetRequest) *kvpb.Response {
 	old, ok := m.get(string(r.Key))
 	a := &kvpb.GetResponse{Found: ok, Value: old.value, Length: uint64(len(old.value)), ExpiryMs: old.expiry, Version: old.version}
 	if old.expiry != 0 {
-		a.TtlMs = old.expiry - uint64(time.Now().UnixMilli())
+		a.TtlMs = old.expiry - m.now()
 	}
 	if r.OmitValue {
 		a.Value = nil
@@ -174,7 +181,7 @@ func (m *model) put(r *kvpb.PutRequest) *kvpb.PutResponse {
 		a.Previous = &kvpb.Record{Value: old.value}
 	}
 	if a.Applied {
-		m.set(string(r.Key), r.Value, until(r.Expiry, old.expiry))
+		m.set(string(r.Key), r.Value, m.until(r.Expiry, old.expiry))
 	}
 	return a
 }
@@ -189,10 +196,10 @@ func (m *model) setBit(r *kvpb.GenericWrite) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Generic{Generic: result}}
 }
 
-func until(e *kvpb.Expiry, old uint64) uint64 {
+func (m *model) until(e *kvpb.Expiry, old uint64) uint64 {
 	switch is := e.GetIs().(type) {
 	case *kvpb.Expiry_TtlMs:
-		return uint64(time.Now().UnixMilli()) + is.TtlMs
+		return m.now() + is.TtlMs
 	case *kvpb.Expiry_AtMs:
 		return is.AtMs
 	case *kvpb.Expiry_Keep:
@@ -256,7 +263,7 @@ func (m *model) expire(r *kvpb.ExpireRequest) *kvpb.Response {
 	if ok && r.ReturnPrevious {
 		a.Previous = &kvpb.Record{Value: old.value}
 	}
-	next := until(r.Expiry, old.expiry)
+	next := m.until(r.Expiry, old.expiry)
 	switch r.When {
 	case kvpb.ExpireWhen_EXPIRE_WHEN_HAS_NONE:
 		a.Applied = old.expiry == 0

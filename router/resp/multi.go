@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
@@ -119,21 +120,45 @@ func (c *conn) watch(keys [][]byte, answers []*kvpb.Response) (errText string) {
 		}
 		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), answers[i].GetGet())
 		if !answers[i].GetGet().GetFound() {
-			c.batch.observe = c.noticeCreation
+			c.batch.observe = c.noticeAnswer
 		}
 	}
 	return ""
 }
 
-// noticeCreation fails the next EXEC if an answer shows a key that WATCH found missing. Absence has
-// no version: if the key were deleted again, EXEC would commit what the client derived from it.
-func (c *conn) noticeCreation(key []byte, answer *kvpb.Response) {
-	if !c.tx.watched[string(key)].GetCondition().GetAbsent() {
-		return
-	}
-	if r := write.ResultOf(answer); answer.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0 {
+// noticeKey is told the keys that the client sees, and fails the next EXEC if WATCH found one
+// missing. Absence has no version: if the key were deleted again, EXEC would commit what the client
+// derived from it.
+func (c *conn) noticeKey(key []byte) {
+	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
 		c.tx.watchLost = true
 	}
+}
+
+func (c *conn) noticeAnswer(asked *keyRequest, answer *kvpb.Response) {
+	switch batch := answer.GetBatchWrite(); {
+	case asked.job != nil:
+		for key := range asked.job.found {
+			c.noticeKey([]byte(key))
+		}
+	case batch != nil: // MSETNX
+		for i, w := range asked.request.GetBatchWrite().GetWrites() {
+			if showsKey(nthAnswer(batch, i)) {
+				c.noticeKey(write.Of(w).Key)
+			}
+		}
+	case showsKey(answer):
+		c.noticeKey(asked.key)
+	}
+}
+
+// showsKey reports whether the key of a request may have existed before or after it.
+func showsKey(answer *kvpb.Response) bool {
+	if txn := answer.GetTxn(); txn != nil { // IFNE
+		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
+	}
+	r := write.ResultOf(answer)
+	return answer.GetError() != nil || answer.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0
 }
 
 func runUnwatch(c *conn, w *writer, _ [][]byte) {

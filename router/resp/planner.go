@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/reserved"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -41,9 +42,9 @@ type keyRequest struct {
 	wholeTag bool           // a transaction or job, which may use any key with the tag of key
 	job      *job           // instead of a request
 	certain  *kvpb.Response // the answer, if it is known without asking
-	// derive makes a job's request from the answers to the command's earlier ones.
-	// request then serves only to check rights.
-	derive func(earlier []*kvpb.Response) *kvpb.Request
+	// derive runs in a job in place of request, which then serves only to check rights. It gets the
+	// answers to the command's earlier requests.
+	derive func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error)
 }
 
 // fails is the plan of a command that asks for nothing.

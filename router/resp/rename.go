@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -29,11 +30,11 @@ func planRename(condition *kvpb.Condition) func(*planner, [][]byte) reply {
 		p.copyKey(from, to, condition)
 		remove := write.Write{Op: shardcmd.Delete, Key: from}
 		p.write(&remove)
-		p.asked[2].derive = func(earlier []*kvpb.Response) *kvpb.Request {
+		p.asked[2].derive = func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error) {
 			if !copied(earlier) {
-				return noWrite(from)
+				return tx.Do(noWrite(from))
 			}
-			return remove.Request()
+			return tx.Do(remove.Request())
 		}
 		return func(w *writer, answers []*kvpb.Response) {
 			switch {
@@ -76,16 +77,17 @@ func planCopy(p *planner, args [][]byte) reply {
 func (p *planner) copyKey(from, to []byte, condition *kvpb.Condition) {
 	p.get(from)
 	p.write(&write.Write{Op: shardcmd.Put, Key: to, Condition: condition})
-	p.asked[1].derive = func(earlier []*kvpb.Response) *kvpb.Request {
+	p.asked[1].derive = func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error) {
 		source := earlier[0].GetGet()
 		if !source.GetFound() || bytes.Equal(from, to) {
-			return noWrite(to)
+			return tx.Do(noWrite(to))
 		}
 		put := write.Write{Op: shardcmd.Put, Key: to, Condition: condition, Value: source.Value}
-		if source.ExpiryMs != 0 {
-			put.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: source.ExpiryMs}}
+		answer, err := tx.Do(put.Request())
+		if err == nil && answer.GetPut().GetApplied() {
+			err = tx.CopyExpiry(from, to)
 		}
-		return put.Request()
+		return answer, err
 	}
 }
 

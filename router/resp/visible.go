@@ -24,6 +24,7 @@ func (c *conn) scan(r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 		for _, s := range spans {
 			part := &kvpb.ScanRequest{Start: s.Start, End: s.End, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly}
 			err := c.server.config.Store.Scan(ctx, part, func(record *kvpb.Record) bool {
+				c.noticeKey(record.Key)
 				more = yield(record)
 				return more
 			})
