@@ -21,7 +21,7 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 			"the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
 	}
 	for _, key := range r.Keys {
-		if d := first(checkKey(key), checkReservedKey(key)); d != nil {
+		if d := checkKey(key); d != nil {
 			return nil, kvpb.Error(d)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -65,10 +64,8 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, re
 		case resumed && route.Range.Contains(fromHash):
 			from = fromKey
 		}
-		for _, part := range reserved.Around(from, end) {
-			if err := sweep.shard(route, part[0], part[1]); err != nil {
-				return err
-			}
+		if err := sweep.shard(route, from, end); err != nil {
+			return err
 		}
 	}
 	return report(&kvpb.DeleteRangeResponse{Deleted: sweep.deleted})

@@ -6,16 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// check rejects a request that a client may not send.
+// check rejects a request that no store would accept.
 func check(r *kvpb.Request) *kvpb.ErrorDetail {
-	if d := checkLimits(r); d != nil {
-		return d
-	}
-	return checkReserved(r)
-}
-
-// checkLimits rejects a request that no store would accept.
-func checkLimits(r *kvpb.Request) *kvpb.ErrorDetail {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
 		return checkKey(call.Get.GetKey())

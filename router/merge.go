@@ -6,11 +6,9 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -256,7 +254,6 @@ func (c *cursor) nextPage() (bool, error) {
 		if err := c.verify(page); err != nil {
 			return false, err
 		}
-		c.records = slices.DeleteFunc(c.records, func(r *kvpb.Record) bool { return reserved.Is(r.Key) })
 		if !c.more {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -83,6 +84,17 @@ func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kv
 		return
 	}
 	s.control.start(ctx, r, time.Now().Add(s.config.DefaultTimeout), respond)
+}
+
+var internalCtx = guard.Trusted(context.Background())
+
+// StartInternal also serves while the router drains, so that running scripts can commit.
+func (s redisStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+	if d := check(r); d != nil {
+		respond(refusal(d))
+		return
+	}
+	s.control.start(internalCtx, r, time.Now().Add(s.config.DefaultTimeout), respond)
 }
 
 // Scan yields the merged records of all shards until yield has enough.

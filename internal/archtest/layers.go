@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/optimistic", "router/reserved", "router/pubsub", "router/routes", "router/backend", "router/guard", "router/resp", "router/rest", "router/script", "router/client",
+		"router/optimistic", "router/pubsub", "router/routes", "router/backend", "router/guard", "router/resp", "router/rest", "router/script", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operator", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -34,9 +34,8 @@ var neighbours = map[string][]string{
 	"kvnode/rocks": {"kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
-	"router/optimistic": {"router/reserved"},
-	"router/resp":       {"router/optimistic", "router/reserved", "router/pubsub", "router/guard", "router/script"},
-	"router/rest":       {"router/guard"},
+	"router/resp": {"router/optimistic", "router/pubsub", "router/guard", "router/script"},
+	"router/rest": {"router/guard"},
 
 	"pd/placement": {"pd/cluster"},
 	"pd/operator":  {"pd/cluster", "pd/placement"},

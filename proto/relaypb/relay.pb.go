@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: relaypb/relay.proto
 
-// The protocol between routers, for publish and subscribe.
+// The protocol between routers, for publish and subscribe and for scripts.
 
 package relaypb
 
@@ -90,17 +90,34 @@ const (
 	Verb_VERB_LIST Verb = 4
 	// Lists those that match the pattern in name.
 	Verb_VERB_LIST_MATCHING Verb = 5
+	// Caches the source in payload.
+	Verb_VERB_LOAD_SCRIPT Verb = 6
+	// Counts 1 if the script whose SHA-1 is name is cached.
+	Verb_VERB_HAS_SCRIPT Verb = 7
+	// Returns its source in names.
+	Verb_VERB_GET_SCRIPT Verb = 8
+	// Drops all scripts. The receiver fetches none until VERB_END_FLUSH, or for a few seconds.
+	Verb_VERB_BEGIN_FLUSH Verb = 9
+	Verb_VERB_END_FLUSH   Verb = 10
+	// Delays writes to hash for duration_us. name identifies the claim; a duration of zero ends it.
+	Verb_VERB_CLAIM_TURN Verb = 11
 )
 
 // Enum value maps for Verb.
 var (
 	Verb_name = map[int32]string{
-		0: "VERB_UNSPECIFIED",
-		1: "VERB_PUBLISH",
-		2: "VERB_COUNT_RECEIVERS",
-		3: "VERB_COUNT_SUBSCRIBERS",
-		4: "VERB_LIST",
-		5: "VERB_LIST_MATCHING",
+		0:  "VERB_UNSPECIFIED",
+		1:  "VERB_PUBLISH",
+		2:  "VERB_COUNT_RECEIVERS",
+		3:  "VERB_COUNT_SUBSCRIBERS",
+		4:  "VERB_LIST",
+		5:  "VERB_LIST_MATCHING",
+		6:  "VERB_LOAD_SCRIPT",
+		7:  "VERB_HAS_SCRIPT",
+		8:  "VERB_GET_SCRIPT",
+		9:  "VERB_BEGIN_FLUSH",
+		10: "VERB_END_FLUSH",
+		11: "VERB_CLAIM_TURN",
 	}
 	Verb_value = map[string]int32{
 		"VERB_UNSPECIFIED":       0,
@@ -109,6 +126,12 @@ var (
 		"VERB_COUNT_SUBSCRIBERS": 3,
 		"VERB_LIST":              4,
 		"VERB_LIST_MATCHING":     5,
+		"VERB_LOAD_SCRIPT":       6,
+		"VERB_HAS_SCRIPT":        7,
+		"VERB_GET_SCRIPT":        8,
+		"VERB_BEGIN_FLUSH":       9,
+		"VERB_END_FLUSH":         10,
+		"VERB_CLAIM_TURN":        11,
 	}
 )
 
@@ -270,6 +293,8 @@ type Op struct {
 	Kind          Kind                   `protobuf:"varint,2,opt,name=kind,proto3,enum=miruvor.relay.v1.Kind" json:"kind,omitempty"`
 	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
+	Hash          uint32                 `protobuf:"varint,5,opt,name=hash,proto3" json:"hash,omitempty"`
+	DurationUs    int64                  `protobuf:"varint,6,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -330,6 +355,20 @@ func (x *Op) GetPayload() []byte {
 		return x.Payload
 	}
 	return nil
+}
+
+func (x *Op) GetHash() uint32 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *Op) GetDurationUs() int64 {
+	if x != nil {
+		return x.DurationUs
+	}
+	return 0
 }
 
 type Result struct {
@@ -405,12 +444,15 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12&\n" +
 	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\"E\n" +
 	"\x0fForwardResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\"\x8a\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\"\xbf\x01\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\fR\x04name\x12\x18\n" +
-	"\apayload\x18\x04 \x01(\fR\apayload\"R\n" +
+	"\apayload\x18\x04 \x01(\fR\apayload\x12\x12\n" +
+	"\x04hash\x18\x05 \x01(\rR\x04hash\x12\x1f\n" +
+	"\vduration_us\x18\x06 \x01(\x03R\n" +
+	"durationUs\"R\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\fR\x05names\x12\x1c\n" +
@@ -419,14 +461,21 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CHANNEL\x10\x01\x12\x10\n" +
 	"\fKIND_PATTERN\x10\x02\x12\x16\n" +
-	"\x12KIND_SHARD_CHANNEL\x10\x03*\x8b\x01\n" +
+	"\x12KIND_SHARD_CHANNEL\x10\x03*\x8a\x02\n" +
 	"\x04Verb\x12\x14\n" +
 	"\x10VERB_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERB_PUBLISH\x10\x01\x12\x18\n" +
 	"\x14VERB_COUNT_RECEIVERS\x10\x02\x12\x1a\n" +
 	"\x16VERB_COUNT_SUBSCRIBERS\x10\x03\x12\r\n" +
 	"\tVERB_LIST\x10\x04\x12\x16\n" +
-	"\x12VERB_LIST_MATCHING\x10\x052W\n" +
+	"\x12VERB_LIST_MATCHING\x10\x05\x12\x14\n" +
+	"\x10VERB_LOAD_SCRIPT\x10\x06\x12\x13\n" +
+	"\x0fVERB_HAS_SCRIPT\x10\a\x12\x13\n" +
+	"\x0fVERB_GET_SCRIPT\x10\b\x12\x14\n" +
+	"\x10VERB_BEGIN_FLUSH\x10\t\x12\x12\n" +
+	"\x0eVERB_END_FLUSH\x10\n" +
+	"\x12\x13\n" +
+	"\x0fVERB_CLAIM_TURN\x10\v2W\n" +
 	"\x05Relay\x12N\n" +
 	"\aForward\x12 .miruvor.relay.v1.ForwardRequest\x1a!.miruvor.relay.v1.ForwardResponseB*Z(github.com/miruvor/miruvor/proto/relaypbb\x06proto3"
 

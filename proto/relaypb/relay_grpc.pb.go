@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: relaypb/relay.proto
 
-// The protocol between routers, for publish and subscribe.
+// The protocol between routers, for publish and subscribe and for scripts.
 
 package relaypb
 
@@ -28,7 +28,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type RelayClient interface {
-	// Runs operations in order on the receiver's subscriptions. Without any it is a probe.
+	// Runs operations in order on the receiver. Without any it is a probe.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error)
 }
 
@@ -54,7 +54,7 @@ func (c *relayClient) Forward(ctx context.Context, in *ForwardRequest, opts ...g
 // All implementations must embed UnimplementedRelayServer
 // for forward compatibility.
 type RelayServer interface {
-	// Runs operations in order on the receiver's subscriptions. Without any it is a probe.
+	// Runs operations in order on the receiver. Without any it is a probe.
 	Forward(context.Context, *ForwardRequest) (*ForwardResponse, error)
 	mustEmbedUnimplementedRelayServer()
 }

@@ -2,7 +2,6 @@ package optimistic
 
 import (
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -10,13 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-const (
-	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
-	maxRunTime = 20 * time.Millisecond
-	// After so many conflicts, a round without the turn pauses up to maxPause between attempts.
-	pauseAfter = 8
-	maxPause   = 10 * time.Millisecond
-)
+// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
+const maxRunTime = 20 * time.Millisecond
 
 // round is a group of jobs that commit together. No job joins after the first read, so every
 // read lies within the call of every job.
@@ -24,8 +18,11 @@ type round struct {
 	runner    *Runner
 	hash      partition.Hash
 	jobs      []*Job
-	postponed []*Job // to the next round
-	turn      turn
+	postponed []*Job    // to the next round
+	deadline  time.Time // of retries
+
+	claimID     string        // empty until the round claims the turn
+	attemptTime time.Duration // of the last attempt, without its wait for the turn
 }
 
 // run finishes or postpones every job.
@@ -38,42 +35,35 @@ func (r *round) run() {
 	if len(r.jobs) == 0 {
 		return
 	}
-	r.turn = newTurn(r.jobs[0].Keys[0], r.runner.id)
-	err := r.commit(began.Add(r.runner.config.RetryTime))
+	r.deadline = began.Add(r.runner.config.RetryTime)
+	err := r.commit()
 	for _, j := range r.jobs {
 		r.runner.finish(j, err)
 	}
-	if r.turn.held {
-		_, _ = r.runner.call(r.turn.release()) // it expires otherwise
-	}
+	r.endTurn()
 }
 
 // commit repeats attempts until one has no conflict.
-func (r *round) commit(deadline time.Time) error {
+func (r *round) commit() error {
 	tx := newTx(r.runner, r.hash)
 	defer tx.reset()
-	endYield := func() {}
-	defer func() { endYield() }()
-	for conflicts := 0; ; conflicts++ {
-		if done, err := r.attempt(tx, conflicts); done || err != nil {
+	for attempts := 1; ; attempts++ {
+		if done, err := r.attempt(tx); done || err != nil {
 			return err
 		}
 		r.runner.Conflicts.Add(1)
-		if conflicts+1 == yieldAfter {
-			endYield = r.runner.requestYield(r.hash)
+		// The first attempt with a claim can still lose to writes that were under way.
+		if attempts > claimAfter+1 && time.Now().After(r.deadline) {
+			return busy("other writes changed the script's keys in each of %d attempts; nothing was written: try again", attempts)
 		}
-		if conflicts > claimAfter && time.Now().After(deadline) {
-			return busy("other writes changed the script's keys in each of %d attempts; nothing was written: try again", conflicts+1)
-		}
-		if conflicts >= pauseAfter && !r.turn.held {
-			time.Sleep(rand.N(maxPause)) // the end of another router's turn is not announced
-			tx.reset()
+		if attempts >= claimAfter {
+			r.claimTurn()
 		}
 	}
 }
 
 // attempt runs the jobs and tries to commit. After a conflict tx is ready for the next attempt.
-func (r *round) attempt(tx *Tx, conflicts int) (done bool, err error) {
+func (r *round) attempt(tx *Tx) (done bool, err error) {
 	began := time.Now()
 	if err := tx.prefetch(r.jobs); err != nil {
 		return false, err
@@ -83,9 +73,13 @@ func (r *round) attempt(tx *Tx, conflicts int) (done bool, err error) {
 	if txn == nil {
 		return true, nil
 	}
-	reads := txn.ElseOps
-	r.turn.extend(txn, conflicts, time.Since(began))
+	r.attemptTime = time.Since(began)
+	if len(txn.ThenOps) > 0 && !r.awaitTurn() {
+		return false, busy("scripts of other routers kept the script's keys busy; nothing was written: try again")
+	}
+	reads, sent := txn.ElseOps, time.Now()
 	response, err := r.runner.call(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+	r.attemptTime += time.Since(sent)
 	if err != nil && len(reads) > 0 && kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_TOO_LARGE {
 		tx.reset() // a conflict, whose new values did not fit into the response
 		return false, nil
@@ -95,11 +89,9 @@ func (r *round) attempt(tx *Tx, conflicts int) (done bool, err error) {
 	}
 	result := response.GetTxn()
 	if result.Succeeded {
-		r.turn.held = false
 		r.runner.Commits.Add(1)
 		return true, nil
 	}
-	r.turn.update(result.Answers[len(reads):])
 	tx.restart(reads, result.Answers)
 	return false, nil
 }

@@ -6,14 +6,13 @@
 //
 // Functions of one hash wait in one queue, so they never conflict within a router. All that wait
 // run in order and share one read and one commit (round.go): the hotter a key, the less a call
-// costs. Routers that conflict take turns (turn.go), and plain writes yield (yield.go).
+// costs. Routers that conflict take turns, and plain writes yield (turn.go).
 //
 // The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
 // The package knows no users: a function checks its caller's rights itself.
 package optimistic
 
 import (
-	"crypto/rand"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -37,6 +36,8 @@ const (
 type Config struct {
 	// Start sends a request and calls respond exactly once.
 	Start func(r *kvpb.Request, respond func(*kvpb.Response))
+	// Announce calls Accept on every router that it can reach, this one too, and waits for them.
+	Announce func(Claim)
 	// Budget is charged for the values that transactions hold.
 	Budget *budget.Budget
 	// RetryTime bounds the retries after conflicts. A job may wait in its queue twice as long.
@@ -62,13 +63,10 @@ type Runner struct {
 	Commits, Conflicts atomic.Int64
 
 	config  Config
-	id      []byte // the value of turn keys
 	jobs    atomic.Int64
 	running chan struct{}       // semaphore
 	idle    chan partition.Hash // hands a new queue to a waiting goroutine
-
-	starving      sync.Map // partition.Hash to a channel that closes with its round
-	starvingCount atomic.Int64
+	claims  claims
 
 	mu     sync.Mutex
 	queues map[partition.Hash][]*Job // has an entry while the hash has a goroutine
@@ -77,8 +75,9 @@ type Runner struct {
 // New returns a Runner. Its goroutines end soon after the last job.
 func New(c Config) *Runner {
 	return &Runner{
-		config: c, id: []byte(rand.Text()), running: make(chan struct{}, maxRunning),
+		config: c, running: make(chan struct{}, maxRunning),
 		idle: make(chan partition.Hash), queues: map[partition.Hash][]*Job{},
+		claims: claims{byHash: map[partition.Hash]map[string]heldClaim{}},
 	}
 }
 

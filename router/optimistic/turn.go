@@ -1,69 +1,123 @@
 package optimistic
 
 import (
-	"bytes"
+	"crypto/rand"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 const (
 	// claimAfter is how many conflicts a round has before it claims the turn.
 	claimAfter = 2
-	// turnTime is how long a turn outlasts twice the time of running the jobs. It covers a
-	// round trip, and is the delay that a dead holder causes.
-	turnTime = 250 * time.Millisecond
+	// A claim lasts for two attempts and Config.RetryTime / claimShare. That is the delay that a
+	// dead router causes.
+	claimShare = 20
+	// A plain write waits at most Config.RetryTime / yieldShare, because the writes that win may
+	// come through another protocol.
+	yieldShare = 100
 )
 
-// turn keeps a router with slow scripts or a slow link from losing every conflict. Its failing
-// commit creates a reserved key, and the commits of other routers fail while that key exists.
-// Only progress depends on it: every commit still compares all that it read.
-type turn struct {
-	key  []byte // nil if no reserved key has the hash, because the tag contains "}" or is too long
-	id   []byte
-	held bool
+// Claim asks all routers to delay their writes to a hash. Without it a round with slow scripts or
+// a slow link would lose every conflict. Only progress depends on claims: every commit still
+// compares all that it read.
+type Claim struct {
+	Hash partition.Hash
+	ID   string        // random; of several claims the lowest goes first
+	For  time.Duration // zero ends the claim
 }
 
-func newTurn(key, id []byte) turn {
-	t := turn{key: reserved.Turn(partition.Tag(key)), id: id}
-	if len(t.key) > command.MaxKey || partition.Of(t.key) != partition.Of(key) {
-		t.key = nil
-	}
-	return t
+// claims holds the current claims of all routers, at most maxJobs.
+type claims struct {
+	count  atomic.Int64
+	mu     sync.Mutex
+	byHash map[partition.Hash]map[string]heldClaim
 }
 
-// extend makes a commit respect, release or claim the turn. It adds at most two parts.
-func (t *turn) extend(txn *kvpb.TxnRequest, conflicts int, runTime time.Duration) {
-	switch {
-	case t.key == nil:
-		return
-	case t.held:
-		txn.ThenOps = append(txn.ThenOps, write.ToTxn(t.release()))
-	case len(txn.ThenOps) > 0:
-		txn.Compare = append(txn.Compare, Unchanged(t.key, nil))
-	}
-	if conflicts >= claimAfter {
-		claim := write.Write{
-			Op: command.Put, Key: t.key, Value: t.id, Condition: Unchanged(t.key, nil).Condition,
-			Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64((turnTime + 2*runTime).Milliseconds())}},
+type heldClaim struct {
+	ended  chan struct{}
+	expiry *time.Timer
+}
+
+// Accept starts, renews or ends a claim. It does not block.
+func (r *Runner) Accept(c Claim) {
+	all := &r.claims
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	switch held, known := all.byHash[c.Hash][c.ID]; {
+	case known && c.For > 0:
+		held.expiry.Reset(c.For)
+	case known:
+		held.expiry.Stop()
+		close(held.ended)
+		all.count.Add(-1)
+		if delete(all.byHash[c.Hash], c.ID); len(all.byHash[c.Hash]) == 0 {
+			delete(all.byHash, c.Hash)
 		}
-		txn.ElseOps = append(txn.ElseOps, write.ToTxn(claim.Request()))
+	case c.For > 0 && all.count.Load() < maxJobs:
+		if all.byHash[c.Hash] == nil {
+			all.byHash[c.Hash] = map[string]heldClaim{}
+		}
+		expiry := time.AfterFunc(c.For, func() { r.Accept(Claim{Hash: c.Hash, ID: c.ID}) })
+		all.byHash[c.Hash][c.ID] = heldClaim{make(chan struct{}), expiry}
+		all.count.Add(1)
 	}
 }
 
-// update takes the answer to the claim, if there was one.
-func (t *turn) update(answers []*kvpb.TxnAnswer) {
-	if len(answers) > 0 {
-		claim := write.ResultOf(answers[0].GetWrite())
-		t.held = claim.Applied || bytes.Equal(claim.Previous.GetValue(), t.id)
-	}
+// Starving reports whether Yield can block. It costs one atomic load.
+func (r *Runner) Starving() bool { return r.claims.count.Load() > 0 }
+
+// Yield is called before a plain write of key. It reports whether it has waited.
+func (r *Runner) Yield(key []byte) bool {
+	ahead := r.claims.before(Claim{Hash: partition.Of(key)})
+	awaitAll(ahead, time.Now().Add(r.config.RetryTime/yieldShare))
+	return len(ahead) > 0
 }
 
-func (t *turn) release() *kvpb.Request {
-	w := write.Write{Op: command.Delete, Key: t.key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Value{Value: t.id}}}
-	return w.Request()
+// before returns the ends of the claims that go before c: all of its hash if it has no ID.
+func (all *claims) before(c Claim) (ends []chan struct{}) {
+	if all.count.Load() == 0 {
+		return nil
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for id, held := range all.byHash[c.Hash] {
+		if c.ID == "" || id < c.ID {
+			ends = append(ends, held.ended)
+		}
+	}
+	return ends
+}
+
+func awaitAll(ends []chan struct{}, deadline time.Time) bool {
+	for _, ended := range ends {
+		select {
+		case <-ended:
+		case <-time.After(time.Until(deadline)):
+			return false
+		}
+	}
+	return true
+}
+
+// claimTurn starts or renews the round's claim.
+func (r *round) claimTurn() {
+	if r.claimID == "" {
+		r.claimID = rand.Text()
+	}
+	config := &r.runner.config
+	config.Announce(Claim{Hash: r.hash, ID: r.claimID, For: config.RetryTime/claimShare + 2*r.attemptTime})
+}
+
+// awaitTurn reports whether the round may write before its deadline.
+func (r *round) awaitTurn() bool {
+	return awaitAll(r.runner.claims.before(Claim{Hash: r.hash, ID: r.claimID}), r.deadline)
+}
+
+func (r *round) endTurn() {
+	if r.claimID != "" {
+		r.runner.config.Announce(Claim{Hash: r.hash, ID: r.claimID})
+	}
 }

@@ -203,8 +203,7 @@ func (tx *Tx) rollBack() {
 
 // commitRequest returns nil if nothing was written and all reads show one moment.
 func (tx *Tx) commitRequest() *kvpb.TxnRequest {
-	// No write can be refused. NonAtomic is for the conditions of the turn.
-	txn, snapshot := &kvpb.TxnRequest{NonAtomic: true}, true
+	txn, snapshot := &kvpb.TxnRequest{NonAtomic: true}, true // no write can be refused
 	for key, e := range tx.entries {
 		r := tx.reads[key]
 		snapshot = snapshot && r.snapshot

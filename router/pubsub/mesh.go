@@ -41,6 +41,7 @@ type Mesh struct {
 	hub       *Hub
 	config    Config
 	token, id string
+	handler   atomic.Pointer[Handler]
 
 	ctx        context.Context // ends with Close
 	cancel     func()
@@ -178,8 +179,24 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 	if len(c.parts) > 0 {
 		c.deadline = time.Now().Add(m.config.MaxWait)
 	}
-	c.result = m.hub.run(op)
+	c.result = m.run(op)
 	return c
+}
+
+// Handler runs the operations that have no kind of subscription. It must not block or return nil.
+type Handler func(*relaypb.Op) *relaypb.Result
+
+// Handle sets the handler. Until then its operations have empty results.
+func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
+
+// Do runs an operation of the Handler on the routers known so far, and waits at most MaxWait.
+func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
+
+func (m *Mesh) run(op *relaypb.Op) *relaypb.Result {
+	if h := m.handler.Load(); h != nil && op.Kind == relaypb.Kind_KIND_UNSPECIFIED {
+		return (*h)(op)
+	}
+	return m.hub.run(op)
 }
 
 // Close disconnects from all routers. SetRouters must not follow.

@@ -69,20 +69,30 @@ func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.lagging && !isMessage:
+	case p.lagging && !usefulLate(op.Verb):
 		return part{}, false
 	case p.lagging && p.bytes+size > maxLagBytes:
-		p.mesh.dropped.Add(1)
+		if isMessage {
+			p.mesh.dropped.Add(1)
+		}
 		return part{}, false
 	}
 	b := p.batchFor(size)
 	b.ops, b.bytes, p.bytes = append(b.ops, op), b.bytes+size, p.bytes+size
-	b.sealed = op.Verb == relaypb.Verb_VERB_LIST || op.Verb == relaypb.Verb_VERB_LIST_MATCHING // a response holds one list
+	b.sealed = hasLargeResult(op.Verb) // a response holds one
 	if isMessage {
 		b.messages++
 	}
 	signal(p.ready)
 	return part{p, b, len(b.ops) - 1}, !p.lagging
+}
+
+func usefulLate(v relaypb.Verb) bool {
+	return v == relaypb.Verb_VERB_PUBLISH || v == relaypb.Verb_VERB_BEGIN_FLUSH || v == relaypb.Verb_VERB_END_FLUSH
+}
+
+func hasLargeResult(v relaypb.Verb) bool {
+	return v == relaypb.Verb_VERB_LIST || v == relaypb.Verb_VERB_LIST_MATCHING || v == relaypb.Verb_VERB_GET_SCRIPT
 }
 
 // batchFor needs p.mu.

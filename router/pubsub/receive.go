@@ -24,7 +24,7 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	}
 	p.received, p.receivedAt = r.Sequence, time.Now()
 	for _, op := range r.Ops {
-		response.Results = append(response.Results, m.hub.run(op))
+		response.Results = append(response.Results, m.run(op))
 	}
 	return response, nil
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
 )
 
 // The texts that Redis uses. Clients compare them.
@@ -30,7 +29,6 @@ const (
 )
 
 var (
-	errReservedKey     = "ERR " + reserved.Refusal
 	errEmptyKey        = fmt.Sprintf("ERR the key is empty: a key has 1 to %d bytes", maxKeyBytes)
 	errKeyTooLong      = fmt.Sprintf("ERR the key has more than %d bytes, the maximum", maxKeyBytes)
 	errValueTooBig     = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", maxValueBytes)

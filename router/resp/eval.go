@@ -63,7 +63,7 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 	var s *script.Script
 	var err error
 	if bySHA {
-		s = c.server.scripts.find(lower(in.args[1]), false)
+		s, err = c.server.scripts.find(lower(in.args[1]))
 	} else {
 		s, err = c.server.scripts.add(in.args[1], false)
 	}

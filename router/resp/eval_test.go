@@ -10,16 +10,12 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/resp"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 const increment = "return(redis.call('incr',KEYS[1]))"
 
-func isCommit(r *kvpb.Request) bool {
-	return r.GetTxn() != nil && !reserved.Is(write.TxnKey(r.GetTxn()))
-}
+func isCommit(r *kvpb.Request) bool { return r.GetTxn() != nil }
 
 func (m *model) change(key, value string) {
 	m.mu.Lock()
@@ -121,34 +117,13 @@ func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 	exchange(t, c, "eval "+increment+" 1 a; get a", "-UNKNOWN 1")
 }
 
-// The fast router tries a whole script before each commit of the slow one.
-func TestASlowRouterGetsItsTurn(t *testing.T) {
-	m := newModel()
-	_, addr := serve(t, m, func(c *resp.Config) { c.RetryTime = 20 * time.Millisecond })
-	fast := redistest.Dial(t, addr)
-	var wins atomic.Int64
-	slow := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if isCommit(r) && fast.Do("eval", increment, "1", "a")[0] == ':' {
-			wins.Add(1)
-		}
-		return nil
-	}}, nil)
-	if got := slow.Do("eval", increment, "1", "a"); got != fmt.Sprintf(":%d\r\n", wins.Load()+1) {
-		t.Fatalf("%q after %d increments of the other router", got, wins.Load())
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, held := m.get(string(reserved.Turn([]byte("a")))); held {
-		t.Error("the turn was not released")
-	}
-}
-
-// A plain write is sent before each commit, which waits a while for its reply.
+// Another router is sent a plain write before each commit, which waits a while for its reply.
 func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 	const writes = 20
 	send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
 	var commits atomic.Int64
-	_, addr := serve(t, intercepted{newModel(), func(r *kvpb.Request) *kvpb.Response {
+	m, peers := newModel(), newMesh(t, 2)
+	c := peers[0].dial(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
 		if isCommit(r) && commits.Add(1) <= writes {
 			send <- struct{}{}
 			select {
@@ -157,8 +132,8 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 			}
 		}
 		return nil
-	}}, func(c *resp.Config) { c.RetryTime = time.Hour })
-	plain, ended := redistest.Dial(t, addr), make(chan struct{})
+	}}, time.Hour)
+	plain, ended := peers[1].dial(t, m, time.Hour), make(chan struct{})
 	go func() {
 		defer close(ended)
 		for range send {
@@ -166,58 +141,11 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 			answered <- struct{}{}
 		}
 	}()
-	got := redistest.Dial(t, addr).Do("eval", increment, "1", "a")
+	got := c.Do("eval", increment, "1", "a")
 	close(send)
 	<-ended
 	if got[0] != ':' || commits.Load() > writes {
 		t.Errorf("%q after %d commits", got, commits.Load())
-	}
-}
-
-func load(c *redistest.Conn, source string) (sha string) {
-	return strings.Fields(c.Do("script", "load", source))[1]
-}
-
-func TestRoutersShareScripts(t *testing.T) {
-	m := newModel()
-	a, b := dialNew(t, m, nil), dialNew(t, m, nil)
-	sha := load(a, increment)
-	exchange(t, b, "flushall; evalsha "+sha+" 1 a; script flush; evalsha "+sha+" 1 a", "+OK :1 +OK -NOSCRIPT")
-	exchange(t, a, "script exists "+sha+"; eval "+increment+" 1 a", "*1 :0 :2")
-	exchange(t, b, "evalsha "+sha+" 1 a; script flush", ":3 +OK")
-	waittest.Until(t, "the other router drops the script", func() bool { return strings.HasPrefix(a.Do("evalsha", sha, "1", "a"), "-NOSCRIPT") })
-	exchange(t, b, "multi; script load "+increment+"; evalsha "+sha+" 1 b; exec", "+OK +QUEUED +QUEUED *2 "+sha+" :1")
-	exchange(t, b, "eval return(redis.call('del',KEYS[1])) 1 "+string(reserved.Script(sha)), "-ERR")
-}
-
-func TestScriptsRunWhileTheirShardIsDown(t *testing.T) {
-	m := newModel()
-	var up atomic.Bool
-	a := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if !up.Load() && (reserved.Is(r.GetGet().GetKey()) || reserved.Is(write.TxnKey(r.GetTxn()))) {
-			return refuse(kvpb.Reason_REASON_NO_QUORUM, "")
-		}
-		return nil
-	}}, nil)
-	sha := load(a, increment)
-	exchange(t, a, "script exists "+sha+"; evalsha "+sha+" 1 a", "*1 :1 :1")
-	up.Store(true)
-	exchange(t, a, "script exists "+sha, "*1 :1")
-	exchange(t, dialNew(t, m, nil), "evalsha "+sha+" 1 a", ":2")
-}
-
-func TestGeneratedScriptsEvictOnlyEachOther(t *testing.T) {
-	m := newModel()
-	c := dialNew(t, m, nil)
-	sha := load(c, increment)
-	for i := range 36 {
-		exchange(t, c, fmt.Sprintf("eval return(%d)--%s 0", i, strings.Repeat("x", 1e6)), fmt.Sprint(":", i))
-	}
-	exchange(t, c, "evalsha "+sha+" 1 a; del a", ":1 :1")
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.rows) > 34 {
-		t.Errorf("the cluster stores %d scripts of 1 MB", len(m.rows))
 	}
 }
 

@@ -21,7 +21,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("script_commits", "Commits of scripts. Scripts that wait for the same tag share one.", s.runner.Commits.Load),
 		counter("script_conflicts", "Commits of scripts that failed because another write came first.", s.runner.Conflicts.Load),
 		gauge("pending_scripts", "Scripts that wait or run.", s.runner.Jobs),
-		gauge("cached_scripts", "Compiled scripts in this router's cache.", s.scripts.count),
+		gauge("cached_scripts", "Scripts in this router's cache.", s.scripts.count),
 		gauge("clients", "Redis clients that are connected.", func() int64 { return int64(s.Clients()) }),
 		gauge("held_bytes", "Bytes of large commands and answers that Redis clients hold here.", s.budget.Used),
 		gauge("cursors", "Cursors of SCAN that are remembered.", func() int64 { return int64(s.cursors.count()) }),

@@ -2,7 +2,6 @@ package resp_test
 
 import (
 	"context"
-	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -62,7 +60,7 @@ func (m *model) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 	m.mu.Lock()
 	var keys []string
 	for key := range m.rows {
-		if _, ok := m.get(key); ok && !reserved.Is([]byte(key)) && key >= string(r.Start) && (len(r.End) == 0 || key < string(r.End)) {
+		if _, ok := m.get(key); ok && key >= string(r.Start) && (len(r.End) == 0 || key < string(r.End)) {
 			keys = append(keys, key)
 		}
 	}
@@ -82,7 +80,7 @@ func (m *model) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Re
 func (m *model) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	maps.DeleteFunc(m.rows, func(key string, _ row) bool { return !reserved.Is([]byte(key)) })
+	clear(m.rows)
 	return nil
 }
 

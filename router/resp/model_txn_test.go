@@ -2,8 +2,6 @@ package resp_test
 
 import (
 	"context"
-	"maps"
-	"strings"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/write"
@@ -11,13 +9,6 @@ import (
 
 func (m *model) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
 	m.Start(context.Background(), r, respond)
-}
-
-func (m *model) DeleteInternal(prefix []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	maps.DeleteFunc(m.rows, func(key string, _ row) bool { return strings.HasPrefix(key, string(prefix)) })
-	return nil
 }
 
 func (m *model) holds(key []byte, c *kvpb.Condition) bool {

@@ -4,7 +4,6 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
-	"github.com/miruvor/miruvor/router/reserved"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -60,9 +59,6 @@ func (p *planner) head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue
 
 func (p *planner) read(r *kvpb.GetRequest) {
 	a := keyRequest{request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, key: r.Key}
-	if reserved.Is(r.Key) {
-		p.refusal = errReservedKey
-	}
 	if impossible(r.Key) {
 		a.certain = &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}}
 	}
@@ -82,8 +78,6 @@ func (p *planner) write(w *write.Write) {
 	case impossible(w.Key) && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		a.certain = (&write.Result{Op: w.Op}).Response()
 	case p.refusal != "":
-	case reserved.Is(w.Key):
-		p.refusal = errReservedKey
 	case len(w.Key) == 0:
 		p.refusal = errEmptyKey
 	case len(w.Key) > maxKeyBytes:

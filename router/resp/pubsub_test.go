@@ -30,7 +30,19 @@ import (
 // serveMesh starts connected servers over one model.
 func serveMesh(t *testing.T, n int) (addrs []string) {
 	store := newModel()
-	var meshes []*pubsub.Mesh
+	for _, p := range newMesh(t, n) {
+		_, addr := serve(t, store, func(c *resp.Config) { c.Mesh = p.Mesh })
+		addrs = append(addrs, addr)
+	}
+	return addrs
+}
+
+type meshPeer struct {
+	*pubsub.Mesh
+	stop func() // closes its port
+}
+
+func newMesh(t *testing.T, n int) (peers []meshPeer) {
 	var routers []*pdpb.RouterReport
 	for range n {
 		m := pubsub.NewMesh(resp.NewHub(0), pubsub.Config{
@@ -48,14 +60,13 @@ func serveMesh(t *testing.T, n int) (addrs []string) {
 		go server.Serve(l)
 		t.Cleanup(server.Stop)
 		t.Cleanup(m.Close)
-		_, addr := serve(t, store, func(c *resp.Config) { c.Mesh = m })
-		addrs, meshes = append(addrs, addr), append(meshes, m)
+		peers = append(peers, meshPeer{m, server.Stop})
 		routers = append(routers, &pdpb.RouterReport{PeerAddr: l.Addr().String(), PeerId: m.ID()})
 	}
-	for _, m := range meshes {
-		m.SetRouters(1, routers)
+	for _, p := range peers {
+		p.SetRouters(1, routers)
 	}
-	return addrs
+	return peers
 }
 
 func subscribeTo(t *testing.T, addr, channel string) *redistest.Conn {

@@ -1,41 +1,24 @@
 package resp
 
 import (
-	"bytes"
 	"container/list"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/reserved"
 	"github.com/miruvor/miruvor/router/script"
-	shardcmd "github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
-const (
-	shaLength = 40
-	// maxScriptBytes bounds each of the two lists of a scriptCache.
-	maxScriptBytes = 32 << 20
-	// scriptTTL is renewed when a script is used in the second half of it.
-	scriptTTL = 60 * 24 * time.Hour
-	// recheckEvery is how soon a router notices another router's SCRIPT FLUSH.
-	recheckEvery = time.Second
-	// A caller waits so long for the shard of the scripts. Then it goes on with the cache.
-	shareWait   = 2 * time.Second
-	recheckWait = 100 * time.Millisecond
-)
+// maxScriptBytes bounds each of the two lists of a scriptCache.
+const maxScriptBytes = 32 << 20
 
-// scriptCache holds compiled scripts. Routers share the sources through reserved keys. While
-// their shard is unavailable, a router knows only the scripts that it has cached or is given.
+// scriptCache holds the scripts of one router. It is safe for concurrent use.
 type scriptCache struct {
-	store Store
-
 	mu    sync.Mutex
-	bySHA map[string]*cachedScript
+	bySHA map[string]*list.Element
 	// Two lists, so that generated EVAL scripts cannot evict those of SCRIPT LOAD.
 	loaded, others scriptList
+	flushes        uint64
+	flushingUntil  time.Time // other routers may still have flushed scripts
 }
 
 // scriptList has the most recently used script in front.
@@ -45,195 +28,89 @@ type scriptList struct {
 }
 
 type cachedScript struct {
-	*script.Script
-	source []byte
-	shared atomic.Bool // the cluster had it
-	owned  atomic.Bool // this router created the key, and deletes it on eviction
-
-	// Guarded by scriptCache.mu.
-	checked time.Time
-	list    *scriptList
-	element *list.Element
+	sha      string
+	source   []byte
+	compiled *script.Script // nil until this router needs it
+	loaded   bool           // by SCRIPT LOAD
+	flushes  uint64         // of the cache, when the script was looked up
 }
 
-func (s *cachedScript) bytes() int { return s.Size + len(s.source) + entryOverhead }
-
-// add compiles and shares a source, unless it is cached. load is set for SCRIPT LOAD.
-func (c *scriptCache) add(source []byte, load bool) (*script.Script, error) {
-	s := c.cached(script.SHA(source), false)
-	switch {
-	case s == nil:
-		compiled, err := script.Compile(source)
-		if err != nil {
-			return nil, err
-		}
-		s = &cachedScript{Script: compiled, source: bytes.Clone(source)}
-	case !load:
-		return s.Script, nil
+func (s *cachedScript) bytes() int {
+	if s.compiled == nil {
+		return entryOverhead + len(s.source)
 	}
-	c.insert(s, load)
-	runFor(shareWait, func() { c.share(s) })
-	return s.Script, nil
+	return entryOverhead + len(s.source) + s.compiled.Size
 }
 
-// find returns a script from the cache or the cluster, or nil. With recheck it always asks the cluster.
-func (c *scriptCache) find(sha string, recheck bool) *script.Script {
-	s := c.cached(sha, recheck)
-	if s == nil {
-		runFor(shareWait, func() { c.fetch(sha) })
-		if s = c.cached(sha, false); s == nil {
-			return nil
-		}
+// get marks a script as used. The caller may complete the result and put it, also after a miss.
+func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.bySHA[sha]
+	if e == nil {
+		return cachedScript{sha: sha, flushes: c.flushes}, false
 	}
-	return s.Script
+	s := e.Value.(*cachedScript)
+	c.listOf(s).MoveToFront(e)
+	return *s, true
 }
 
-// cached returns a script from the cache, unless the cluster has dropped it.
-func (c *scriptCache) cached(sha string, recheck bool) *cachedScript {
-	s, due := c.touch(sha)
-	if s == nil || !due && !recheck {
-		return s
+// put caches a script, unless there was a flush since get.
+func (c *scriptCache) put(s cachedScript) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.flushes != c.flushes {
+		return
 	}
-	limit := recheckWait
-	if recheck {
-		limit = shareWait
+	if old := c.bySHA[s.sha]; old != nil {
+		s.loaded = c.remove(old).loaded || s.loaded
 	}
-	runFor(limit, func() { c.recheck(s) })
-	s, _ = c.touch(sha)
+	l := c.listOf(&s)
+	for l.Len() > 0 && l.bytes+s.bytes() > maxScriptBytes {
+		c.remove(l.Back())
+	}
+	c.bySHA[s.sha] = l.PushFront(&s)
+	l.bytes += s.bytes()
+}
+
+func (c *scriptCache) listOf(s *cachedScript) *scriptList {
+	if s.loaded {
+		return &c.loaded
+	}
+	return &c.others
+}
+
+// remove needs c.mu.
+func (c *scriptCache) remove(e *list.Element) *cachedScript {
+	s := e.Value.(*cachedScript)
+	delete(c.bySHA, s.sha)
+	c.listOf(s).Remove(e)
+	c.listOf(s).bytes -= s.bytes()
 	return s
 }
 
-// touch marks a script as used. due is set for one caller in each recheckEvery.
-func (c *scriptCache) touch(sha string) (s *cachedScript, due bool) {
+// beginFlush empties the cache. The flush lasts until endFlush, at most for limit.
+func (c *scriptCache) beginFlush(limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s = c.bySHA[sha]; s == nil {
-		return nil, false
-	}
-	s.list.MoveToFront(s.element)
-	if due = time.Since(s.checked) >= recheckEvery; due {
-		s.checked = time.Now()
-	}
-	return s, due
+	c.bySHA, c.loaded, c.others = map[string]*list.Element{}, scriptList{}, scriptList{}
+	c.flushes, c.flushingUntil = c.flushes+1, time.Now().Add(limit)
 }
 
-func (c *scriptCache) recheck(s *cachedScript) {
-	if !s.shared.Load() {
-		c.share(s)
-		return
-	}
-	switch got := c.get(s.SHA, true); {
-	case got == nil: // unavailable
-	case !got.Found:
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.remove(s)
-	case int64(got.TtlMs) < scriptTTL.Milliseconds()/2:
-		c.share(s)
-	}
-}
-
-func (c *scriptCache) fetch(sha string) {
-	got := c.get(sha, false)
-	if !got.GetFound() {
-		return
-	}
-	if compiled, err := script.Compile(got.Value); err == nil && compiled.SHA == sha {
-		s := &cachedScript{Script: compiled, source: bytes.Clone(got.Value)}
-		s.shared.Store(true)
-		c.insert(s, false)
-	}
-}
-
-// share stores the source in the cluster. If that fails, the next recheck tries again.
-func (c *scriptCache) share(s *cachedScript) {
-	key := reserved.Script(s.SHA)
-	put := write.Write{Op: shardcmd.Put, Key: key, Value: s.source, Expiry: within(scriptTTL.Milliseconds())}
-	renew := write.Write{Op: shardcmd.Expire, Key: key, Expiry: put.Expiry}
-	result := c.call(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{
-		Compare: []*kvpb.Compare{{Key: key, Condition: absent()}},
-		ThenOps: []*kvpb.TxnOp{write.ToTxn(put.Request())}, ElseOps: []*kvpb.TxnOp{write.ToTxn(renew.Request())},
-	}}}).GetTxn()
-	s.shared.Store(result != nil)
-	if result.GetSucceeded() {
-		s.owned.Store(true)
-	}
-}
-
-// insert caches a script. Evicted ones leave the cluster too, which bounds what a router stores.
-func (c *scriptCache) insert(s *cachedScript, load bool) {
-	var evicted []*cachedScript
-	c.mu.Lock()
-	if old := c.bySHA[s.SHA]; old != nil {
-		load = load || old.list == &c.loaded
-		c.remove(old)
-	}
-	if s.list = &c.others; load {
-		s.list = &c.loaded
-	}
-	for s.list.Len() > 0 && s.list.bytes+s.bytes() > maxScriptBytes {
-		oldest := s.list.Back().Value.(*cachedScript)
-		c.remove(oldest)
-		evicted = append(evicted, oldest)
-	}
-	c.bySHA[s.SHA], s.element, s.checked = s, s.list.PushFront(s), time.Now()
-	s.list.bytes += s.bytes()
-	c.mu.Unlock()
-	for _, old := range evicted {
-		if old.owned.Load() {
-			w := write.Write{Op: shardcmd.Delete, Key: reserved.Script(old.SHA)}
-			c.store.StartInternal(w.Request(), func(*kvpb.Response) {}) // it expires otherwise
-		}
-	}
-}
-
-// remove drops a script from the cache. c.mu must be held.
-func (c *scriptCache) remove(s *cachedScript) {
-	if c.bySHA[s.SHA] == s {
-		delete(c.bySHA, s.SHA)
-		s.list.Remove(s.element)
-		s.list.bytes -= s.bytes()
-	}
-}
-
-func (c *scriptCache) flush() error {
-	if err := c.store.DeleteInternal([]byte(reserved.Scripts)); err != nil {
-		return err
-	}
+func (c *scriptCache) endFlush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, s := range c.bySHA {
-		c.remove(s)
-	}
-	return nil
+	c.flushingUntil = time.Time{}
+}
+
+func (c *scriptCache) flushing() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Now().Before(c.flushingUntil)
 }
 
 func (c *scriptCache) count() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return int64(len(c.bySHA))
-}
-
-// get returns nil if the read fails.
-func (c *scriptCache) get(sha string, omitValue bool) *kvpb.GetResponse {
-	return c.call(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: reserved.Script(sha), OmitValue: omitValue}}}).GetGet()
-}
-
-func (c *scriptCache) call(r *kvpb.Request) *kvpb.Response {
-	responses := make(chan *kvpb.Response, 1)
-	c.store.StartInternal(r, func(response *kvpb.Response) { responses <- response })
-	return <-responses
-}
-
-// runFor waits for f at most for limit. After that f continues in the background.
-func runFor(limit time.Duration, f func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-	case <-time.After(limit):
-	}
 }

@@ -69,7 +69,7 @@ func runScriptLoad(c *conn, w *writer, args [][]byte) {
 func runScriptExists(c *conn, w *writer, args [][]byte) {
 	w.array(len(args) - 2)
 	for _, sha := range args[2:] {
-		w.truth(len(sha) == shaLength && c.server.scripts.find(lower(sha), true) != nil)
+		w.truth(len(sha) == shaLength && c.server.scripts.exists(lower(sha)))
 	}
 }
 
@@ -78,11 +78,8 @@ func runScriptFlush(c *conn, w *writer, args [][]byte) {
 		w.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}
-	err := c.server.scripts.flush()
-	if c.caller.Audit("script|flush", "", err); err != nil {
-		w.fail(textOfError(err))
-		return
-	}
+	c.server.scripts.flush()
+	c.caller.Audit("script|flush", "", nil)
 	w.ok()
 }
 

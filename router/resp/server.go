@@ -28,7 +28,7 @@ type Config struct {
 	Guard *guard.Guard
 	// EditAccess changes users on behalf of one. It is required with a Guard.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
-	// Mesh carries published messages; its hub comes from NewHub. Nil: they stay on this server.
+	// Mesh carries published messages and scripts; its hub comes from NewHub. Nil: they stay on this server.
 	Mesh *pubsub.Mesh
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
@@ -114,7 +114,7 @@ type Server struct {
 	slow       slowLog
 	runner     *optimistic.Runner
 	engine     *script.Engine
-	scripts    scriptCache
+	scripts    *sharedScripts
 	running    runningScripts
 	born       time.Time
 
@@ -147,10 +147,11 @@ func New(c Config) (*Server, error) {
 		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
 	s.budget.Max = c.MaxHeldBytes
-	s.runner = optimistic.New(optimistic.Config{Start: c.Store.StartInternal, Budget: &s.budget, RetryTime: c.RetryTime})
+	s.runner = optimistic.New(optimistic.Config{Start: c.Store.StartInternal, Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime})
 	s.engine = script.NewEngine(script.Config{Log: c.Log})
-	s.scripts.store, s.scripts.bySHA = c.Store, map[string]*cachedScript{}
+	s.scripts = newSharedScripts(c.Mesh)
 	s.running.all = map[*runningScript]bool{}
+	c.Mesh.Handle(s.runScriptOp)
 	return s, nil
 }
 

@@ -16,11 +16,8 @@ type Store interface {
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// StartInternal is Start for the router's own requests. It checks no rights, and reaches
-	// reserved keys.
+	// StartInternal is Start for requests that scripts of several users share. It checks no rights.
 	StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
-	// DeleteInternal removes the reserved keys with a prefix that has a tag.
-	DeleteInternal(prefix []byte) error
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
 	// Status is what INFO and WAIT tell.

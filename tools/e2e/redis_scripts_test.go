@@ -26,6 +26,9 @@ func TestEndToEndScriptsOnOneKeyLoseNoUpdate(t *testing.T) {
 	if err := clients[0].Set(ctx, "n", 0, 0).Err(); err != nil {
 		t.Fatal(err)
 	}
+	eventually(t, time.Minute, "the routers to know each other", func() error {
+		return clients[1].EvalSha(ctx, clients[0].ScriptLoad(ctx, "return 1").Val(), nil).Err()
+	})
 	c.pd.kill()
 	sha := clients[0].ScriptLoad(ctx, "local n = redis.call('get', KEYS[1]) + 1; redis.call('set', KEYS[1], n); return n").Val()
 	eventually(t, time.Minute, "both routers to know the script", func() error {

@@ -1,0 +1,122 @@
+package resp
+
+import (
+	"bytes"
+	"container/list"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/script"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+const (
+	shaLength = 40
+	// maxFlushTime ends a flush whose router has died.
+	maxFlushTime = 5 * time.Second
+)
+
+// sharedScripts joins the script caches of all routers. SCRIPT LOAD sends the source to all, and
+// a router that misses a script asks the others. A call of a cached script sends nothing.
+type sharedScripts struct {
+	scriptCache
+	mesh     *pubsub.Mesh
+	fetching chan struct{} // semaphore: callers that miss one script fetch it once
+}
+
+func newSharedScripts(mesh *pubsub.Mesh) *sharedScripts {
+	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*list.Element{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
+}
+
+// add compiles a source, unless it is cached. load is set for SCRIPT LOAD.
+func (c *sharedScripts) add(source []byte, load bool) (*script.Script, error) {
+	s, found := c.get(script.SHA(source))
+	if !found {
+		s.source = bytes.Clone(source)
+	}
+	compiled, err := c.compile(s)
+	if err == nil && load {
+		c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_LOAD_SCRIPT, Payload: s.source})
+	}
+	return compiled, err
+}
+
+// find returns nil if no router that answers has the script.
+func (c *sharedScripts) find(sha string) (*script.Script, error) {
+	s, found := c.get(sha)
+	if !found && c.exists(sha) {
+		s, found = c.fetch(sha)
+	}
+	if !found {
+		return nil, nil
+	}
+	return c.compile(s)
+}
+
+func (c *sharedScripts) compile(s cachedScript) (_ *script.Script, err error) {
+	if s.compiled == nil {
+		if s.compiled, err = script.Compile(s.source); err == nil {
+			c.put(s)
+		}
+	}
+	return s.compiled, err
+}
+
+func (c *sharedScripts) exists(sha string) bool {
+	_, found := c.get(sha)
+	return found || !c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0
+}
+
+func (c *sharedScripts) fetch(sha string) (s cachedScript, found bool) {
+	c.fetching <- struct{}{}
+	defer func() { <-c.fetching }()
+	if s, found = c.get(sha); found || c.flushing() {
+		return s, found
+	}
+	for _, source := range c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_GET_SCRIPT, Name: []byte(sha)}).Names {
+		if script.SHA(source) == sha {
+			s.source = bytes.Clone(source)
+			c.put(s)
+			return s, true
+		}
+	}
+	return s, false
+}
+
+// flush has two steps, so that no router fetches a script back from one that has not flushed yet.
+func (c *sharedScripts) flush() {
+	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_BEGIN_FLUSH})
+	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_END_FLUSH})
+}
+
+func (s *Server) announce(c optimistic.Claim) {
+	s.config.Mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hash), DurationUs: c.For.Microseconds()})
+}
+
+// runScriptOp serves all routers, this one too. It compiles nothing, which would delay their messages.
+func (s *Server) runScriptOp(op *relaypb.Op) *relaypb.Result {
+	switch op.Verb {
+	case relaypb.Verb_VERB_LOAD_SCRIPT:
+		if cached, _ := s.scripts.get(script.SHA(op.Payload)); !cached.loaded {
+			cached.source, cached.loaded = bytes.Clone(op.Payload), true
+			s.scripts.put(cached)
+		}
+	case relaypb.Verb_VERB_HAS_SCRIPT:
+		if _, found := s.scripts.get(string(op.Name)); found {
+			return &relaypb.Result{Count: 1}
+		}
+	case relaypb.Verb_VERB_GET_SCRIPT:
+		if cached, found := s.scripts.get(string(op.Name)); found {
+			return &relaypb.Result{Names: [][]byte{cached.source}}
+		}
+	case relaypb.Verb_VERB_BEGIN_FLUSH:
+		s.scripts.beginFlush(maxFlushTime)
+	case relaypb.Verb_VERB_END_FLUSH:
+		s.scripts.endFlush()
+	case relaypb.Verb_VERB_CLAIM_TURN:
+		s.runner.Accept(optimistic.Claim{Hash: partition.Hash(op.Hash), ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond})
+	}
+	return &relaypb.Result{}
+}
