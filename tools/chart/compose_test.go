@@ -26,7 +26,7 @@ func TestComposeClusterIsProtectedAndSurvivesDownAndUp(t *testing.T) {
 		}
 		app := newClient("localhost", secret("ca.pem"), secret("admin-password"))
 		check(t, running["router"].prints("600\n600\n", "stat", "-c%a", "/etc/miruvor/admin-password", "/etc/miruvor/node.key"))
-		check(t, running["router"].prints("", "miructl", "kv", "put", "greeting", "greeting"))
+		check(t, running["router"].prints("", "miructl", "kv", "put", "greeting", "greeting", "--timeout=1m"))
 		app.expectPasswordRequired(t, running["router"].ip+":7402")
 
 		for _, c := range running {

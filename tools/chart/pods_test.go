@@ -25,7 +25,7 @@ func install(h *host, flags ...string) (*kubelet, client) {
 	k := &kubelet{h, render(h.t, append(flags, small)...), map[string]*pod{}}
 	k.startMissing()
 	k.pods["miruvor-pd-0"].awaitHealth()
-	check(h.t, k.pods["miruvor-pd-0"].prints("", "miructl", "kv", "put", "greeting", "greeting"))
+	check(h.t, k.pods["miruvor-pd-0"].prints("", "miructl", "kv", "put", "greeting", "greeting", "--timeout=1m"))
 	return k, newClient("miruvor.db.svc", k.secrets["miruvor-tls"].Data["ca.crt"], k.secrets["miruvor-admin"].Data["password"])
 }
 
@@ -51,7 +51,7 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 		k, app := install(h)
 		router := k.endpoint("miruvor-router-0")
 		app.expectPasswordRequired(t, router)
-		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password"))
+		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password", "--timeout=1m"))
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup
 		defer writer.Wait()
