@@ -65,7 +65,8 @@ func newTable() table {
 	for _, group := range [][]command{
 		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(), renameCommands(),
 		walkCommands(), sessionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
-		conditionalCommands(), evalCommands(), channelCommands(), {scriptCommand(), functionCommand(), slowLogCommand()},
+		conditionalCommands(), evalCommands(), channelCommands(),
+		{scriptCommand(), functionCommand(), slowLogCommand()},
 	} {
 		for i := range group {
 			group[i].classify()

@@ -92,9 +92,10 @@ func (c call) value(arg int) lua.LValue {
 	return c.Get(arg)
 }
 
-func (c call) table(arg int) *lua.LTable {
-	t, ok := c.Get(arg).(*lua.LTable)
-	c.requireType(ok, arg, "table")
+// table returns the first argument.
+func (c call) table() *lua.LTable {
+	t, ok := c.Get(1).(*lua.LTable)
+	c.requireType(ok, 1, "table")
 	return t
 }
 

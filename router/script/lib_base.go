@@ -17,15 +17,15 @@ func baseLibrary() *lua.LTable {
 		"error":          baseError,
 		"gcinfo":         func(c call) int { return c.results(lua.LNumber(c.used >> 10)) },
 		"getmetatable":   baseGetMetatable,
-		"ipairs":         func(c call) int { return c.results(nextIndex, c.table(1), lua.LNumber(0)) },
+		"ipairs":         func(c call) int { return c.results(nextIndex, c.table(), lua.LNumber(0)) },
 		"load":           baseLoad,
 		"loadstring":     func(c call) int { return c.load(c.text(1), c.textOr(2, c.text(1))) },
 		"next":           baseNext,
-		"pairs":          func(c call) int { return c.results(next, c.table(1), lua.LNil) },
+		"pairs":          func(c call) int { return c.results(next, c.table(), lua.LNil) },
 		"pcall":          basePcall,
 		"rawequal":       func(c call) int { return c.results(lua.LBool(c.value(1) == c.value(2))) },
-		"rawget":         func(c call) int { return c.results(rawGet(c.table(1), c.value(2))) },
-		"rawset":         func(c call) int { c.rawSet(c.table(1), c.value(2), c.value(3)); return c.results(c.Get(1)) },
+		"rawget":         func(c call) int { return c.results(rawGet(c.table(), c.value(2))) },
+		"rawset":         func(c call) int { c.rawSet(c.table(), c.value(2), c.value(3)); return c.results(c.Get(1)) },
 		"select":         baseSelect,
 		"setmetatable":   baseSetMetatable,
 		"tonumber":       baseToNumber,
@@ -110,7 +110,7 @@ func baseGetMetatable(c call) int {
 }
 
 func baseSetMetatable(c call) int {
-	t, meta := c.table(1), c.Get(2)
+	t, meta := c.table(), c.Get(2)
 	c.require(c.GetTop() > 1 && (meta == lua.LNil || meta.Type() == lua.LTTable), 2, "nil or table expected")
 	if c.GetMetaField(t, "__metatable") != lua.LNil {
 		c.fail("cannot change a protected metatable")
@@ -147,7 +147,7 @@ func (c call) load(source, name string) int {
 }
 
 func baseNext(c call) int {
-	k, v := nextEntry(c.table(1), c.Get(2))
+	k, v := nextEntry(c.table(), c.Get(2))
 	if k == lua.LNil {
 		return c.results(k)
 	}
@@ -156,7 +156,7 @@ func baseNext(c call) int {
 
 func baseNextIndex(c call) int {
 	i := c.integer(2) + 1
-	if v := element(c.table(1), i); v != lua.LNil {
+	if v := element(c.table(), i); v != lua.LNil {
 		return c.results(lua.LNumber(i), v)
 	}
 	return 0
@@ -209,7 +209,7 @@ func baseToString(c call) int {
 }
 
 func baseUnpack(c call) int {
-	t := c.table(1)
+	t := c.table()
 	first, last := c.integerOr(2, 1), c.integerOr(3, t.Len())
 	count := max(last-first+1, 0)
 	if count+c.GetTop() > maxResults {

@@ -11,7 +11,7 @@ func tableLibrary() *lua.LTable {
 		"concat":   tableConcat,
 		"foreach":  tableForEach,
 		"foreachi": tableForEachIndex,
-		"getn":     func(c call) int { return c.results(lua.LNumber(c.table(1).Len())) },
+		"getn":     func(c call) int { return c.results(lua.LNumber(c.table().Len())) },
 		"insert":   tableInsert,
 		"maxn":     tableMaxN,
 		"remove":   tableRemove,
@@ -20,7 +20,7 @@ func tableLibrary() *lua.LTable {
 }
 
 func tableConcat(c call) int {
-	separator, t := c.textOr(2, ""), c.table(1)
+	separator, t := c.textOr(2, ""), c.table()
 	var buf []byte
 	for i, last := c.integerOr(3, 1), c.integerOr(4, t.Len()); i <= last; i++ {
 		text, ok := toString(element(t, i))
@@ -35,7 +35,7 @@ func tableConcat(c call) int {
 }
 
 func tableForEach(c call) int {
-	t, f := c.table(1), c.function(2)
+	t, f := c.table(), c.function(2)
 	for k, v := range entries(t) {
 		if result := c.invoke(f, k, v); result != lua.LNil {
 			return c.results(result)
@@ -45,7 +45,7 @@ func tableForEach(c call) int {
 }
 
 func tableForEachIndex(c call) int {
-	t, f := c.table(1), c.function(2)
+	t, f := c.table(), c.function(2)
 	for i := range t.Len() {
 		if result := c.invoke(f, lua.LNumber(i+1), element(t, i+1)); result != lua.LNil {
 			return c.results(result)
@@ -55,7 +55,7 @@ func tableForEachIndex(c call) int {
 }
 
 func tableInsert(c call) int {
-	t := c.table(1)
+	t := c.table()
 	end := t.Len() + 1
 	place := end
 	if c.GetTop() == 3 {
@@ -71,7 +71,7 @@ func tableInsert(c call) int {
 }
 
 func tableRemove(c call) int {
-	t := c.table(1)
+	t := c.table()
 	last := t.Len()
 	place := c.integerOr(2, last)
 	if place < 1 || place > last {
@@ -96,7 +96,7 @@ func (c call) move(t *lua.LTable, from, to int) {
 
 func tableMaxN(c call) int {
 	var highest lua.LNumber
-	for k := range entries(c.table(1)) {
+	for k := range entries(c.table()) {
 		if n, ok := k.(lua.LNumber); ok {
 			highest = max(highest, n)
 		}
@@ -105,7 +105,7 @@ func tableMaxN(c call) int {
 }
 
 func tableSort(c call) int {
-	s := sorter{call: c, list: c.table(1)}
+	s := sorter{call: c, list: c.table()}
 	if c.Get(2) != lua.LNil {
 		s.less = c.function(2)
 	}

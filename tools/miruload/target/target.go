@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/miruvor/miruvor/internal/access"
-
 	"github.com/miruvor/miruvor/internal/address"
 )
 
