@@ -107,6 +107,7 @@ lint: lint-go lint-proto lint-compat ## Check style, correctness, generated code
 
 lint-go: deps $(GOLANGCI)
 	$(GOLANGCI) run
+	cd tools/chart && $(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
 	@for s in scripts/* deploy/package/setup deploy/package/p* .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
