@@ -89,7 +89,7 @@ package-test: dist ## Follow docs/deploy.md on three fresh Debian 12 containers,
 	scripts/package-test $(DEBIAN_ROOT)
 
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
-	HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -C tools/chart -count=1 -v -parallel 4 -timeout 20m .
+	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
 
 rocksdb: deps ## Build Debian's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
