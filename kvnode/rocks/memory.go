@@ -7,7 +7,7 @@ import (
 )
 
 // Environment returns the malloc settings for RocksDB, as name=value. They must be set before
-// the process starts, and cost 10 to 20 % more memory.
+// the process starts. They save about 5 % of the CPU of a put (scripts/bench-runtime).
 //
 // Each write searches a memtable's skip list, which is spread over much memory: huge pages
 // reduce TLB misses. Memtables are allocated and freed often: retaining freed memory avoids
