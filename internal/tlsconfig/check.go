@@ -2,6 +2,7 @@ package tlsconfig
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -48,6 +49,22 @@ func (r Report) Worst() Issue {
 		return Issue{}
 	}
 	return r.Issues[0]
+}
+
+// worseThan returns an issue that peers would object to, if it is new and no less severe than the
+// previous ones. It compares remedies, because some causes contain the current time.
+func (r Report) worseThan(previous Report) error {
+	known := map[string]int{}
+	for _, i := range previous.Issues {
+		known[i.Todo]++
+	}
+	worst := previous.Worst().Severity
+	for _, i := range r.Issues {
+		if known[i.Todo]--; i.Severity > Expiring && (i.Severity > worst || i.Severity == worst && known[i.Todo] < 0) {
+			return errors.New(i.What)
+		}
+	}
+	return nil
 }
 
 // Check reads the files and reports what peers will object to. Key and CA may be empty.
@@ -99,7 +116,7 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 		}
 	}
 	if c.damaged {
-		add(Doubtful, "copy the files again", "or its authority's file has a damaged PEM block")
+		add(Doubtful, "copy the files again", "or its authority's file has a damaged PEM block or a byte order mark")
 	}
 	if expiresSoon(cert, now) {
 		add(Expiring, renew, "expires on %s", date(cert.NotAfter))

@@ -37,7 +37,8 @@ func (f Files) read() (t texts, err error) {
 			continue
 		}
 		text, err := ReadPEM(file.path)
-		if err != nil {
+		// The readable blocks of a bundle may be all that is needed.
+		if block, _ := pem.Decode(text); err != nil && (block == nil || !errors.Is(err, errEncoding)) {
 			return t, fmt.Errorf("tls: read %s: %w", file.flag, err)
 		}
 		*file.to = string(text)
@@ -54,6 +55,8 @@ func (f Files) parse(t texts) (c *contents, err error) {
 		if c.pair, err = tls.X509KeyPair([]byte(t.cert), []byte(t.key)); err != nil {
 			if strings.Contains(t.key, "ENCRYPTED") {
 				err = errors.New("the key has a passphrase: remove it with openssl pkey")
+			} else if strings.Contains(t.cert+t.key, "\ufeff") {
+				err = fmt.Errorf("%w; a file %w", err, errEncoding)
 			}
 			return nil, fmt.Errorf("tls: load certificate %s with key %s: %w", f.Cert, f.Key, err)
 		}
@@ -77,7 +80,9 @@ func (f Files) load() (*contents, error) {
 	return f.parse(t)
 }
 
-// ReadPEM refuses a file with a block that encoding/pem would silently skip. It
+var errEncoding = errors.New("has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark")
+
+// ReadPEM returns an error with the text if encoding/pem would silently skip a block. It
 // does not repair the text, because etcd reads the same files by itself.
 func ReadPEM(path string) ([]byte, error) {
 	file, err := os.Open(path)
@@ -90,7 +95,7 @@ func ReadPEM(path string) ([]byte, error) {
 	case len(text) > maxFileBytes:
 		return nil, fmt.Errorf("%s is larger than %d MiB: name a PEM file", path, maxFileBytes>>20)
 	case bytes.Contains(text, []byte("\ufeff-----BEGIN")), bytes.Contains(text, []byte("-\x00B\x00E\x00G\x00I\x00N")):
-		return nil, fmt.Errorf("%s has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark", path)
+		return text, fmt.Errorf("%s %w", path, errEncoding)
 	}
 	return text, err
 }

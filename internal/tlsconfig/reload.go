@@ -68,9 +68,8 @@ func (r *reloader) reload() error {
 	}
 	if r.use.Server {
 		now := time.Now()
-		before, after := r.files.check(old, r.use, now).Worst(), r.files.check(c, r.use, now).Worst()
-		if after.Severity > max(before.Severity, Expiring) {
-			return errors.New(after.What)
+		if err := r.files.check(c, r.use, now).worseThan(r.files.check(old, r.use, now)); err != nil {
+			return err
 		}
 	}
 	r.current.CompareAndSwap(old, c)

@@ -187,3 +187,27 @@ func TestWatchReportsABadRenewalUntilItIsCorrected(t *testing.T) {
 		}
 	})
 }
+
+func TestAStandingIssueHidesNoNewOne(t *testing.T) {
+	ca := tlstest.NewAuthority(t)
+	files := must(ca.Node(t).Open("not-in-the-certificate.test"))
+	ca.Node(t)
+	if _, err := files.Authorities(); err != nil {
+		t.Errorf("a renewal with the same issue: %v", err)
+	}
+	check(ca.Rotate(authority.Days(900)))
+	check(ca.DropOld())
+	if err := shake(t, files, files); err != nil {
+		t.Errorf("the authority was dropped early: %v", err)
+	}
+}
+
+func TestAByteOrderMarkBeforeAnUnusedAuthorityIsOnlyAnIssue(t *testing.T) {
+	files := tlstest.NewAuthority(t).Node(t)
+	bundle := fmt.Sprintf("%s\ufeff%s", must(os.ReadFile(files.CA)), must(os.ReadFile(tlstest.NewAuthority(t).CA())))
+	check(os.WriteFile(files.CA, []byte(bundle), 0o600))
+	files, err := files.Open()
+	if said := files.Report().Worst().What; err != nil || !strings.Contains(said, "byte order mark") {
+		t.Errorf("the issue is %q: %v", said, err)
+	}
+}

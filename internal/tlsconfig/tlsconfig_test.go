@@ -90,7 +90,7 @@ func TestFilesSavedOnWindowsLoadOrNameTheCause(t *testing.T) {
 		*path = filepath.Join(t.TempDir(), "saved.pem")
 		crlf := strings.ReplaceAll(string(original), "\n", "\r\n")
 		utf16 := "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00"
-		for _, text := range []string{"\ufeff" + crlf, crlf + "\ufeff" + crlf, utf16, crlf} {
+		for _, text := range []string{"\ufeff" + crlf, utf16, crlf} {
 			if err := os.WriteFile(*path, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
