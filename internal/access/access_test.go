@@ -208,3 +208,10 @@ func TestTheAuditLogKeepsActionsThroughFloodsRotationAndErrors(t *testing.T) {
 		t.Errorf("the log has %q", &fallback)
 	}
 }
+
+func TestAClusterWithoutUsersHashesNothing(t *testing.T) {
+	a := NewAuthenticator()
+	if _, err := a.Authenticate(t.Context(), Compile(nil), Credentials{Secret: "of a proxy"}, now); !errors.Is(err, ErrBadCredentials) || a.Hashes() > 0 {
+		t.Errorf("%d hashes: %v", a.Hashes(), err)
+	}
+}

@@ -51,7 +51,7 @@ func NewAuthenticator() *Authenticator {
 
 // Authenticate returns an identity that p resolves, ErrBadCredentials or ErrBusy.
 func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentials, now time.Time) (id Identity, err error) {
-	if c.Secret == "" || len(c.Secret) > MaxPasswordBytes {
+	if c.Secret == "" || len(c.Secret) > MaxPasswordBytes || len(p.users) == 0 {
 		return Identity{}, ErrBadCredentials
 	}
 	name := cmp.Or(c.User, DefaultUser)
