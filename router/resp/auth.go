@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 
@@ -51,7 +52,9 @@ func (c *conn) handshake() error {
 	if !ok {
 		return nil
 	}
-	if err := secure.Handshake(); err != nil {
+	ctx, cancel := context.WithTimeout(c.ctx, c.server.config.CommandTimeout)
+	defer cancel()
+	if err := secure.HandshakeContext(ctx); err != nil {
 		return err
 	}
 	state := secure.ConnectionState()
@@ -62,7 +65,11 @@ func (c *conn) handshake() error {
 // limitCommands keeps a client without credentials from using the memory that all clients share.
 func (c *conn) limitCommands() {
 	c.reader.limit, c.reader.overLimit = maxCommandBytes, errCommandTooLarge
-	if err := c.caller.Err(); err != nil && errors.Is(err, access.ErrNoCredentials) {
+	switch err := c.caller.Err(); {
+	case err == nil:
+	case c.server.config.Guard.Policy() == nil:
+		c.reader.limit, c.reader.overLimit = budget.FreeBytes, errLoading
+	case errors.Is(err, access.ErrNoCredentials):
 		c.reader.limit, c.reader.overLimit = budget.FreeBytes, errNoAuth
 	}
 }

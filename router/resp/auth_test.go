@@ -1,12 +1,17 @@
 package resp_test
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp"
@@ -34,4 +39,21 @@ func TestARateQuotaAdmitsATransactionWhole(t *testing.T) {
 	c := dialNew(t, newModel(), func(c *resp.Config) { c.Guard = g })
 	exchange(t, c, "multi; set a 1; set a "+strings.Repeat("x", 60)+"; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
 	exchange(t, c, "multi; del a; exec; ping", "+OK -TRYAGAIN -EXECABORT +PONG")
+}
+
+func TestLargeCommandsWaitForTheFirstPolicy(t *testing.T) {
+	g := guard.New(nil, time.Now)
+	c := dialNew(t, newModel(), func(c *resp.Config) { c.Guard = g })
+	large := "client setname " + strings.Repeat("x", 1<<20)
+	exchange(t, c, "client setname a; "+large, "+OK -LOADING")
+	g.Enforce(&pdpb.AccessPolicy{})
+	exchange(t, c, large, "+OK")
+}
+
+func TestAClientWithoutAHandshakeIsDisconnected(t *testing.T) {
+	_, addr := serveOver(t, newModel(), func(c *resp.Config) { c.CommandTimeout = time.Millisecond },
+		func(l net.Listener) net.Listener { return tls.NewListener(l, tlstest.Certificate(t)) })
+	if _, err := redistest.Dial(t, addr).Read(); !errors.Is(err, io.EOF) {
+		t.Errorf("the connection stays open: %v", err)
+	}
 }
