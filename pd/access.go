@@ -89,6 +89,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
 			return nil, meta.Refuse("%v", err)
 		}
+		// Unknown fields escape the limit on the stored record, and could make route updates too large to send.
+		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
 		return next, nil

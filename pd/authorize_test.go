@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/dial"
@@ -170,5 +171,30 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 		if got := len(update.Access.Users) > 0; got != c.want {
 			t.Errorf("%+v: gets the users: %v", c, got)
 		}
+	}
+}
+
+func TestClientsCannotFillTheMemoryOfADriverOrItsRouteUpdates(t *testing.T) {
+	ca, config := tlstest.NewAuthority(t), protected(t)
+	config.TLS = ca.Node(t)
+	config.TLS.RequireRole, config.TLS.ClientCertOptional = true, true
+	leader, _, _ := pair(t, config)
+	editAccess(t, openAs(t, leader.Addr(), ca.Anonymous(), "admin", "admin-secret"), addUser("ann"))
+
+	secret, _ := access.HashPassword("new", 1)
+	secret.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 1000, protowire.BytesType), make([]byte, 2<<20)))
+	if err := openAs(t, leader.Addr(), ca.Anonymous(), "ann", "ann-secret").SetPassword(patient(t), secret); err != nil {
+		t.Fatal(err)
+	}
+	if size := leader.leading().policy.Load().Record().SizeVT(); size > 1<<10 {
+		t.Errorf("routers get a policy of %d bytes", size)
+	}
+
+	creds, _ := ca.Anonymous().Client()
+	conn, _ := grpc.NewClient(leader.Addr(), grpc.WithTransportCredentials(creds))
+	defer conn.Close()
+	_, err := pdpb.NewAccessClient(conn).SetAccess(patient(t), &pdpb.SetAccessRequest{Policy: &pdpb.AccessPolicy{Users: make([]*pdpb.User, 100_000)}})
+	if status.Code(err) != codes.InvalidArgument {
+		t.Errorf("100,000 users were decoded: %v", err)
 	}
 }

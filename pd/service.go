@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -41,15 +43,17 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 		grpc.ChainStreamInterceptor(s.internalStream, s.forward.stream, s.checkStream, s.authorizeStream),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
+		grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
 		// Streams whose other end vanished must not keep it listed.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)
 	svc := &service{server: s}
-	pdpb.RegisterPDServer(g, svc)
-	pdpb.RegisterDiscoveryServer(g, svc)
-	pdpb.RegisterPlacementServer(g, &admin{service: svc})
-	pdpb.RegisterAccessServer(g, &accessService{service: svc})
+	bounded := untrusted.Registrar{Server: g, Exempt: func(ctx context.Context) bool { return s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) }}
+	pdpb.RegisterPDServer(bounded, svc)
+	pdpb.RegisterDiscoveryServer(bounded, svc)
+	pdpb.RegisterPlacementServer(bounded, &admin{service: svc})
+	pdpb.RegisterAccessServer(bounded, &accessService{service: svc})
 	healthpb.RegisterHealthServer(g, health.NewServer())
 	reflection.Register(g)
 	return g

@@ -103,6 +103,9 @@ func (s *server) identify(ctx context.Context, p *peer.Peer, call *tap.Info) con
 	return guard.With(ctx, caller)
 }
 
+// authenticated is true for every caller of an open cluster. It may wait for a hash.
+func authenticated(ctx context.Context) bool { return guard.From(ctx).Err() == nil }
+
 // charge applies the quotas of rates to a request from gRPC or HTTP. The Redis listener charges
 // whole commands instead.
 func charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -55,14 +56,14 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 		return err
 	}
 	options := append(callstream.ServerOptions(), grpc.Creds(creds),
-		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers),
+		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
 		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.acceptCall), grpc.ConnectionTimeout(handshakeTimeout),
 		// Detect dead clients and close idle connections.
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: 30 * time.Minute, Time: time.Minute, Timeout: 20 * time.Second}),
 	)
 	d := &grpcFrontend{server: grpc.NewServer(options...), health: health.NewServer()}
-	kvpb.RegisterKVServer(d.server, s)
-	pdpb.RegisterDiscoveryServer(d.server, &discovery{cache: r.cache})
+	kvpb.RegisterKVServer(untrusted.Registrar{Server: d.server, Exempt: authenticated}, s)
+	pdpb.RegisterDiscoveryServer(untrusted.Registrar{Server: d.server}, &discovery{cache: r.cache})
 	healthpb.RegisterHealthServer(d.server, d.health)
 	reflection.Register(d.server)
 	d.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/resp"
@@ -30,7 +31,8 @@ func (r *Router) joinRouters(registry *prometheus.Registry) error {
 		Log:    r.config.Log,
 	})
 	r.mesh.Register(registry)
-	relaypb.RegisterRelayServer(r.grpc.server, r.mesh)
+	known := func(ctx context.Context) bool { return tlsconfig.PeerFrom(ctx).Node || authenticated(ctx) }
+	relaypb.RegisterRelayServer(untrusted.Registrar{Server: r.grpc.server, Exempt: known}, r.mesh)
 	return nil
 }
 
