@@ -57,6 +57,10 @@ func (o *options) families(c Config) {
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
 	o.tables.SetChecksum(checksumXXH3) // Debian's CRC32C is in software
+	if wantsPartitions(c) {
+		o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
+		o.tables.SetPartitionFilters(true)
+	}
 	o.db.SetBlockBasedTableFactory(o.tables)
 }
 

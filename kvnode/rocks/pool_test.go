@@ -199,7 +199,7 @@ func opened(t *testing.T, c Config) *Engine {
 	return e
 }
 
-func closed(t *testing.T, e *Engine) {
+func closed(t testing.TB, e *Engine) {
 	t.Helper()
 	if err := e.Close(); err != nil {
 		t.Fatal(err)
