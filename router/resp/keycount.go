@@ -34,8 +34,8 @@ func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int6
 	}
 	w.waiters++
 	t.mu.Unlock()
-	defer context.AfterFunc(ctx, func() { t.removeWaiter(w) })()
 	if !first {
+		defer t.removeWaiter(w)
 		select {
 		case <-w.done:
 			return w.keys, w.err
@@ -43,6 +43,7 @@ func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int6
 			return 0, ctx.Err()
 		}
 	}
+	defer context.AfterFunc(ctx, func() { t.removeWaiter(w) })()
 	t.walking.Lock()
 	defer t.walking.Unlock()
 	// The first may leave while others wait.
