@@ -42,11 +42,13 @@ func TestHangingLogSyncCountsAsSlow(t *testing.T) {
 	c := newClusterWith(t, 1, func(c *cluster) { c.disk = true })
 	c.end(1, func(s *Store) error {
 		s.halt()
-		w := s.workers[0]
-		for w.logs.syncing { // a sync was under way
-			w.logSyncer.runOnce()
-			w.runOnce()
+		for _, w := range s.workers {
+			for w.logs.syncing { // a sync was under way
+				w.logSyncer.runOnce()
+				w.runOnce()
+			}
 		}
+		w := s.workers[0]
 		w.whenPersisted(new(flagEvent))
 		w.startLogSync()
 		const long = 50 * time.Millisecond

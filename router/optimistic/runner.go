@@ -84,6 +84,13 @@ func New(c Config) *Runner {
 // Jobs counts the jobs that wait or run.
 func (r *Runner) Jobs() int64 { return r.jobs.Load() }
 
+// Queued counts the jobs that wait for the next round of a hash.
+func (r *Runner) Queued(hash partition.Hash) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.queues[hash])
+}
+
 // Submit starts a job without blocking.
 func (r *Runner) Submit(j *Job) {
 	j.submitted = time.Now()

@@ -41,7 +41,7 @@ func inOneRound(t *testing.T, m *model, pipelines ...string) (last []string, com
 	for i, commands := range pipelines {
 		conns = append(conns, redistest.Dial(t, addr))
 		conns[i].Send(script(commands))
-		waittest.Until(t, "the script is queued", func() bool { return s.Jobs() == int64(i+2) })
+		waittest.Until(t, "the script is queued", func() bool { return s.Queued("{t}") == i+1 })
 	}
 	close(open)
 	for i, c := range conns {
