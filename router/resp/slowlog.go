@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -15,17 +16,30 @@ const (
 )
 
 // slowLog holds the last commands that waited long for their shards. It keeps no values.
+// Under overload every command is slow, so recording one neither allocates nor formats.
 type slowLog struct {
 	mu      sync.Mutex
-	entries []slowEntry // oldest first
+	entries [maxSlowEntries]slowEntry // a ring, indexed by ID
+	firstID int64                     // the first since the last reset
 	nextID  int64
 }
 
 type slowEntry struct {
 	id, unixSeconds int64
 	took            time.Duration
-	words           []string
-	addr, name      string
+	cmd             *command
+	key             [maxSlowKey]byte
+	keyBytes        int
+	addr            net.Addr
+	name            string
+}
+
+func (e *slowEntry) words() []string {
+	words := []string{strings.ToUpper(e.cmd.name)}
+	if e.keyBytes > 0 {
+		words = append(words, string(e.key[:e.keyBytes]))
+	}
+	return words
 }
 
 func slowLogCommand() command {
@@ -50,25 +64,25 @@ func slowLogCommand() command {
 }
 
 func (c *conn) recordSlow(cmd *command, key []byte, took time.Duration) {
-	e := slowEntry{
-		unixSeconds: time.Now().Unix(), took: took, words: []string{strings.ToUpper(cmd.name)},
-		addr: c.net.RemoteAddr().String(), name: c.getInfo().name,
-	}
-	if len(key) > 0 {
-		e.words = append(e.words, string(key[:min(len(key), maxSlowKey)]))
-	}
+	e := slowEntry{unixSeconds: time.Now().Unix(), took: took, cmd: cmd, addr: c.net.RemoteAddr(), name: c.getInfo().name}
+	e.keyBytes = copy(e.key[:], key)
 	l := &c.server.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.id = l.nextID
 	l.nextID++
-	l.entries = append(l.entries[max(0, len(l.entries)+1-maxSlowEntries):], e)
+	l.entries[e.id%maxSlowEntries] = e
 }
 
+// list returns the entries, oldest first.
 func (l *slowLog) list() []slowEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.entries)
+	var entries []slowEntry
+	for id := max(l.firstID, l.nextID-maxSlowEntries); id < l.nextID; id++ {
+		entries = append(entries, l.entries[id%maxSlowEntries])
+	}
+	return entries
 }
 
 func runSlowLogGet(c *conn, w *writer, args [][]byte) {
@@ -89,13 +103,14 @@ func runSlowLogGet(c *conn, w *writer, args [][]byte) {
 		entries = entries[max(0, int64(len(entries))-count):]
 	}
 	w.array(len(entries))
-	for _, e := range slices.Backward(entries) {
+	for i := range slices.Backward(entries) {
+		e := &entries[i]
 		w.array(6)
 		w.int(e.id)
 		w.int(e.unixSeconds)
 		w.int(e.took.Microseconds())
-		w.texts(e.words)
-		w.text(e.addr)
+		w.texts(e.words())
+		w.text(e.addr.String())
 		w.text(e.name)
 	}
 }
@@ -107,6 +122,6 @@ func runSlowLogReset(c *conn, w *writer, _ [][]byte) {
 	l := &c.server.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = nil
+	l.firstID = l.nextID
 	w.ok()
 }
