@@ -159,3 +159,12 @@ func TestScriptKillDiscardsTheWrites(t *testing.T) {
 	}
 	exchange(t, other, "get a; script kill", "$-1 -NOTBUSY")
 }
+
+func TestScriptsOfASmallRouterGetLessMemory(t *testing.T) {
+	for held, want := range map[int64]string{32 << 20: "memory limit of 16 MiB", 256 << 20: ":25000000"} {
+		c := dialNew(t, newModel(), func(c *resp.Config) { c.MaxHeldBytes = held })
+		if got := c.Do("eval", "return #string.rep('x', 25e6)", "0"); !strings.Contains(got, want) {
+			t.Errorf("with a budget of %d: %q, want %q", held, got, want)
+		}
+	}
+}

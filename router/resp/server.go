@@ -148,7 +148,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.budget.Max = c.MaxHeldBytes
 	s.runner = optimistic.New(optimistic.Config{Start: c.Store.StartInternal, Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime})
-	s.engine = script.NewEngine(script.Config{Log: c.Log})
+	s.engine = script.NewEngine(script.Config{Log: c.Log, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)
 	s.running.all = map[*runningScript]bool{}
 	c.Mesh.Handle(s.runScriptOp)

@@ -19,6 +19,12 @@ const (
 	DefaultMaxBytes = 64 << 20
 )
 
+// MaxBytesWithin returns the Config.MaxBytes at which all large runs together fit a budget. It
+// always leaves room for a few copies of the largest value.
+func MaxBytesWithin(budget int64) int64 {
+	return min(max(budget/maxLargeRuns, 16<<20), DefaultMaxBytes)
+}
+
 // Error is the whole text of an error reply.
 type Error string
 
