@@ -220,3 +220,9 @@ func TestOnlyAListedRouterOfTheClusterMayForward(t *testing.T) {
 	}
 	b.expect(t, "valid")
 }
+
+func TestACallOnAClosedMeshDoesNotWait(t *testing.T) {
+	a, _ := startPair(t, time.Hour, time.Hour)
+	a.Close()
+	a.publish(t, "1", 1)
+}
