@@ -30,6 +30,7 @@ type Caller struct {
 
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
+	unchecked   bool // the credentials are from LoginLater
 	certificate *x509.Certificate
 }
 
@@ -83,13 +84,22 @@ func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.Erro
 	return nil
 }
 
+// LoginLater keeps credentials that arrive before the first policy. They grant nothing until a
+// policy has checked them. If they are wrong, the caller continues as after a failed Login.
+func (c *Caller) LoginLater(credentials access.Credentials) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.credentials, c.unchecked = &credentials, true
+	c.view.Store(nil)
+}
+
 // Logout drops the credentials. The certificate remains.
 func (c *Caller) Logout() { c.setCredentials(nil) }
 
 func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.credentials = credentials
+	c.credentials, c.unchecked = credentials, false
 	c.view.Store(c.resolve())
 }
 
@@ -134,8 +144,16 @@ func (c *Caller) resolve() *view {
 		case !s.policy.Enabled():
 			return s.open
 		}
+		v := c.guard.identify(s, c.credentials, c.certificate)
+		if c.unchecked && !errors.Is(v.err, access.ErrBusy) {
+			if c.unchecked = false; v.err != nil {
+				c.refuseCaller(v, "auth", "")
+				c.credentials = nil
+				continue
+			}
+		}
 		// Rights may have been revoked during the wait for a hash.
-		if v := c.guard.identify(s, c.credentials, c.certificate); v.err != nil || s == c.guard.state.Load() {
+		if v.err != nil || s == c.guard.state.Load() {
 			return v
 		}
 	}

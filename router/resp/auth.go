@@ -184,7 +184,13 @@ func runAuth(c *conn, w *writer, args [][]byte) {
 
 // login changes the connection's user. After a failure it keeps the one it had.
 func (c *conn) login(action string, credentials access.Credentials) string {
-	if p := c.server.config.Guard.Policy(); p == nil || len(p.Record().Users) > 0 {
+	p := c.server.config.Guard.Policy()
+	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
+		// Clients of an open cluster send these too, and treat an error as final.
+		c.caller.LoginLater(credentials)
+		return ""
+	}
+	if p == nil || len(p.Record().Users) > 0 {
 		if d := c.caller.Login(action, credentials); d.GetReason() != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return refusalText(d)
 		}

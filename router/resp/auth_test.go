@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -30,6 +31,34 @@ func TestALoginSurvivesEnablingAndEndsWithItsUser(t *testing.T) {
 	exchange(t, c, "get a", "-NOAUTH")
 	if _, err := c.Read(); !errors.Is(err, io.EOF) {
 		t.Errorf("the connection stays open: %v", err)
+	}
+}
+
+func TestTheFirstPolicyChecksAnEarlierLogin(t *testing.T) {
+	secret, _ := access.HashPassword("secret", 1)
+	grants := []*pdpb.Grant{{Prefix: []byte("a"), Read: true}}
+	protected := []*pdpb.User{{Name: access.DefaultUser, Passwords: []*pdpb.Secret{secret}, Grants: grants}}
+	anonymous := []*pdpb.User{{Name: access.DefaultUser, Anonymous: true, Grants: grants}}
+	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler))
+	for _, test := range []struct {
+		users          []*pdpb.User
+		password, want string
+	}{
+		{nil, "any", "$-1 $-1"},
+		{anonymous, "any", "$-1 -NOPERM"},
+		{protected, "secret", "$-1 -NOPERM"},
+		{protected, "wrong", "-NOAUTH -NOAUTH"},
+	} {
+		for _, login := range []string{"auth ", "auth default ", "hello 2 auth default "} {
+			g := guard.New(audit, time.Now)
+			c := dialNew(t, newModel(), func(c *resp.Config) { c.Guard = g })
+			if got := c.Do(strings.Fields(login + test.password)...); got[0] == '-' {
+				t.Fatalf("%s: %q", login, got)
+			}
+			exchange(t, c, "get a; subscribe a; client list; auth ann secret", "-LOADING -LOADING -LOADING -LOADING")
+			g.Enforce(&pdpb.AccessPolicy{Enabled: test.users != nil, Users: test.users})
+			exchange(t, c, "get a; get b", test.want)
+		}
 	}
 }
 

@@ -233,7 +233,7 @@ func (c *guardedCluster) checkWithoutDriver() {
 	c.as("anonymous", 0).await("shop/1", "unauthenticated")
 
 	early := c.as("anonymous", 1)
-	early.converse("GET a", "LOADING", "AUTH default any", "LOADING", "ACL LIST", "LOADING")
+	early.converse("AUTH default any", "OK", "GET a", "LOADING", "ACL LIST", "LOADING")
 	if got := verdictOf(early.request("GET /v1/kv/a")); !strings.Contains(got, "NOT_READY") {
 		c.t.Errorf("a router without a policy answers: %s", got)
 	}
