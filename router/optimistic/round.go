@@ -10,6 +10,7 @@ import (
 )
 
 // maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
+// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
 const maxRunTime = 20 * time.Millisecond
 
 // round is a group of jobs that commit together. No job joins after the first read, so every
@@ -100,15 +101,13 @@ func (r *round) attempt(tx *Tx) (done bool, err error) {
 func (r *round) runJobs(tx *Tx) {
 	began, rest := time.Now(), r.jobs
 	r.jobs = r.jobs[:0]
-	for ; len(rest) > 0 && (len(r.jobs) == 0 || time.Since(began) < maxRunTime); rest = rest[1:] {
+	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < maxRunTime); rest = rest[1:] {
 		j := rest[0]
-		tx.begin(j.Keys[0])
-		err := r.runner.run(j, tx)
+		err := tx.run(j)
 		if err == nil {
 			r.jobs = append(r.jobs, j)
 			continue
 		}
-		tx.rollBack()
 		if errors.Is(err, errTooLarge) && len(r.jobs) > 0 {
 			break // it may fit alone
 		}

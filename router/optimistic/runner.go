@@ -81,25 +81,23 @@ func New(c Config) *Runner {
 	}
 }
 
-// Jobs counts the jobs that wait or run.
+// Jobs counts the jobs that wait or run. A job with keys is counted and queued in one step.
 func (r *Runner) Jobs() int64 { return r.jobs.Load() }
-
-// Queued counts the jobs that wait for the next round of a hash.
-func (r *Runner) Queued(hash partition.Hash) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.queues[hash])
-}
 
 // Submit starts a job without blocking.
 func (r *Runner) Submit(j *Job) {
 	j.submitted = time.Now()
-	switch hash, ok := HashOf(j.Keys); {
-	case r.jobs.Add(1) > maxJobs:
-		r.finish(j, busy("%d scripts are waiting, this router's maximum: send less at once", maxJobs))
-	case ok:
+	hash, located := HashOf(j.Keys)
+	r.mu.Lock()
+	full := r.jobs.Add(1) > maxJobs
+	if located && !full {
 		r.enqueue(hash, j)
-	default:
+	}
+	r.mu.Unlock()
+	switch {
+	case full:
+		r.finish(j, busy("%d scripts are waiting, this router's maximum: send less at once", maxJobs))
+	case !located:
 		go r.locate(j)
 	}
 }
@@ -126,12 +124,13 @@ func (r *Runner) locate(j *Job) {
 		return
 	}
 	j.Keys = [][]byte{tx.first}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.enqueue(partition.Of(tx.first), j)
 }
 
+// enqueue needs r.mu.
 func (r *Runner) enqueue(hash partition.Hash, j *Job) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	queue, served := r.queues[hash]
 	r.queues[hash] = append(queue, j)
 	if served {
@@ -194,13 +193,17 @@ func (r *Runner) finish(j *Job, err error) {
 
 // call sends a request and waits for its response.
 func (r *Runner) call(request *kvpb.Request) (*kvpb.Response, error) {
-	responses := make(chan *kvpb.Response, 1)
-	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
-	response := <-responses
+	response := <-r.start(request)
 	if d := response.GetError(); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	return response, nil
+}
+
+func (r *Runner) start(request *kvpb.Request) <-chan *kvpb.Response {
+	responses := make(chan *kvpb.Response, 1)
+	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
+	return responses
 }
 
 func busy(format string, args ...any) error {

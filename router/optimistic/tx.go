@@ -37,6 +37,7 @@ type Tx struct {
 	runner *Runner // nil while a job is being located
 	hash   partition.Hash
 	first  []byte // key of the current job
+	rerun  bool   // the current job has been suspended once
 
 	reads   map[string]read // from the shard, whether used or not
 	entries map[string]entry
@@ -142,17 +143,12 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		return e, kvpb.Errorf(kvpb.Reason_REASON_CROSS_SHARD,
 			"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", tx.first, key)
 	}
-	r := tx.reads[string(key)]
-	if r.GetResponse == nil {
-		response, err := tx.runner.call(getRequest(key))
-		if err != nil {
-			return entry{}, err
-		}
-		r = read{GetResponse: response.GetGet()}
-		if err := tx.remember(key, r); err != nil {
+	if tx.reads[string(key)].GetResponse == nil {
+		if err := tx.fetch(key); err != nil {
 			return entry{}, err
 		}
 	}
+	r := tx.reads[string(key)]
 	e := entry{key: key, exists: r.Found, value: r.Value, expiryMs: r.ExpiryMs, now: r.ExpiryMs - max(1, r.TtlMs)}
 	if r.ExpiryMs == 0 {
 		e.now = uint64(time.Now().UnixMilli())

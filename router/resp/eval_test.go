@@ -1,6 +1,7 @@
 package resp_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -41,7 +42,7 @@ func inOneRound(t *testing.T, m *model, pipelines ...string) (last []string, com
 	for i, commands := range pipelines {
 		conns = append(conns, redistest.Dial(t, addr))
 		conns[i].Send(script(commands))
-		waittest.Until(t, "the script is queued", func() bool { return s.Queued("{t}") == i+1 })
+		waittest.Until(t, "the script is queued", func() bool { return s.Jobs() == i+2 })
 	}
 	close(open)
 	for i, c := range conns {
@@ -146,6 +147,36 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 	<-ended
 	if got[0] != ':' || commits.Load() > writes {
 		t.Errorf("%q after %d commits", got, commits.Load())
+	}
+}
+
+// Each script gets its declared key, and then its shard stops answering.
+func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
+	const scripts = 300 // more than can run at once
+	var waiting atomic.Int64
+	outage, end := context.WithCancel(t.Context())
+	defer end()
+	_, addr := serve(t, intercepted{newModel(), func(r *kvpb.Request) *kvpb.Response {
+		if strings.HasSuffix(string(r.GetGet().GetKey()), "undeclared") {
+			waiting.Add(1)
+			<-outage.Done()
+		}
+		return nil
+	}}, func(c *resp.Config) { c.RetryTime = time.Minute })
+	conns := make([]*redistest.Conn, scripts)
+	for i := range conns {
+		conns[i] = redistest.Dial(t, addr)
+	}
+	for i, c := range conns {
+		c.Send(redistest.Encode("eval", "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[1] .. 'undeclared')", "1", fmt.Sprintf("{%d}", i)))
+	}
+	waittest.Until(t, "all scripts wait", func() bool { return waiting.Load() == scripts })
+	exchange(t, redistest.Dial(t, addr), "eval "+increment+" 1 a", ":1")
+	end()
+	for _, c := range conns {
+		if got := c.Answer(); got != ":2\r\n" && !strings.Contains(got, "time limit") { // on a busy machine
+			t.Fatalf("safety violation: %q", got)
+		}
 	}
 }
 
