@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
@@ -76,6 +79,36 @@ func TestConcurrentChangesReachRoutersAndTheNextLeader(t *testing.T) {
 	stored, err := admin.GetAccess(patient(t))
 	if err != nil || len(stored.Users) != 9 || stored.Users[0].Passwords[0].Hash != nil {
 		t.Errorf("the next leader shows %v, %v", stored, err)
+	}
+}
+
+// silentWatcher reports no change.
+type silentWatcher struct{ clientv3.Watcher }
+
+func (w silentWatcher) Watch(ctx context.Context, _ string, _ ...clientv3.OpOption) clientv3.WatchChan {
+	return w.Watcher.Watch(ctx, "unused")
+}
+
+func TestADeposedDriverSendsNoOutdatedPolicy(t *testing.T) {
+	etcd := member.Client(t)
+	etcd.Watcher = silentWatcher{etcd.Watcher}
+	deposed := startOn(t, etcd, protected(t))
+	waitLeads(t, deposed)
+	if _, err := etcd.Delete(t.Context(), "/miruvor/election/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	successor := startOn(t, member.Client(t), Config{Name: "successor"})
+	editAccess(t, openAs(t, successor.Addr(), tlsconfig.Files{}, "admin", "admin-secret"), addUser("ann"))
+
+	ctx, cancel := context.WithCancel(patient(t))
+	defer cancel()
+	var first *pdpb.AccessPolicy
+	open(t, deposed.Addr(), successor.Addr()).WatchRoutesAndAccess(ctx, func(*pdpb.RouteUpdate) {}, func(p *pdpb.AccessPolicy) {
+		first = cmp.Or(first, p)
+		cancel()
+	})
+	if len(first.GetUsers()) != 2 {
+		t.Errorf("the router got revision %d, without the new user", first.GetRevision())
 	}
 }
 

@@ -18,6 +18,13 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 	if err != nil {
 		return err
 	}
+	if req.WithAccess {
+		// A successor may have changed the policy. Routers cannot tell by its revision: a new
+		// router knows none, and a restore of etcd lowers it.
+		if err := t.won.Confirm(stream.Context()); err != nil {
+			return s.answer(t, err)
+		}
+	}
 	t.metrics.watchers.Inc()
 	defer t.metrics.watchers.Dec()
 	feed := accessFeed{wanted: req.WithAccess, trusted: s.server.originOf(stream.Context()).Trusted}

@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -17,6 +19,9 @@ const (
 	UserKey   = "miruvor-user"
 	RemoteKey = "miruvor-remote"
 )
+
+// errNoUsers skips a driver of an older release. It was deposed, or runs on a restored etcd.
+var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: upgrade it, or restart this router to serve without users")
 
 // OnBehalfOf makes calls with the rights of a user that the router has authenticated.
 func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
@@ -72,5 +77,9 @@ func callAccess[Req, Resp any](ctx context.Context, c *Client, what string,
 		resp, err = method(pdpb.NewAccessClient(at.conn), ctx, req)
 		return err
 	})
+	if status.Code(err) == codes.Unimplemented {
+		err = refusal{status.Error(codes.Unimplemented,
+			"the placement driver runs a release without users, roles and quotas: upgrade all processes, then see miructl cluster level")}
+	}
 	return resp, err
 }

@@ -127,9 +127,11 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 
 // WatchRoutesAndAccess is WatchRoutes for a router. It calls enforce before apply, so a router
 // never has routes without their policy. The argument is a new policy, or nil about once per
-// second while the last one is current. A driver of an older release has the empty policy.
+// second while the last one is current. A driver of an older release has the empty policy,
+// which never replaces one that requires authentication.
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
+	var protected bool
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
 		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil})
 		if err != nil {
@@ -142,6 +144,11 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 			}
 			if err := c.caller().checkAnswer(update); err != nil {
 				return err
+			}
+			if update.Access != nil {
+				protected = update.Access.Enabled
+			} else if first && protected {
+				return errNoUsers
 			}
 			if update.Full && len(update.Routes) > 0 {
 				c.Bind(ident.ClusterID(update.Cluster))

@@ -55,6 +55,20 @@ func (t *Term) Resign() {
 	revoke(t.etcd, t.session.Lease())
 }
 
+// Confirm returns nil if the term lasted until the call, by a linearizable read.
+func (t *Term) Confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	resp, err := t.etcd.Get(ctx, t.key)
+	if err != nil {
+		return fmt.Errorf("confirm the leadership in etcd: %w", err)
+	}
+	if len(resp.Kvs) == 0 || resp.Kvs[0].CreateRevision != t.revision {
+		return ErrDeposed
+	}
+	return nil
+}
+
 // commit writes if the term still lasts and all conditions hold. It returns
 // the revision of the write. Errors other than ErrDeposed and ErrConflict leave
 // open whether it happened.

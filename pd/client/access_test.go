@@ -1,0 +1,46 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// policyPD sends one policy on each stream, and then ends it.
+type policyPD struct {
+	pdpb.UnimplementedPDServer
+	policies chan *pdpb.AccessPolicy
+}
+
+func (p policyPD) WatchRoutes(_ *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {
+	return stream.Send(&pdpb.RouteUpdate{Access: <-p.policies})
+}
+
+func TestARestoreLowersThePolicyButAnOlderDriverDoesNotRemoveIt(t *testing.T) {
+	pd := policyPD{policies: make(chan *pdpb.AccessPolicy, 4)}
+	for _, p := range []*pdpb.AccessPolicy{nil, {Revision: 7, Enabled: true}, nil, {Revision: 3, Enabled: true}} {
+		pd.policies <- p
+	}
+	close(pd.policies)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var got []uint64
+	open(t, nil, serve(t, pd)).WatchRoutesAndAccess(ctx, func(*pdpb.RouteUpdate) {}, func(p *pdpb.AccessPolicy) {
+		if got = append(got, p.Revision); len(got) == 3 {
+			cancel()
+		}
+	})
+	if !slices.Equal(got, []uint64{0, 7, 3}) {
+		t.Errorf("enforced the revisions %v", got)
+	}
+}
+
+func TestADriverWithoutUsersIsExplained(t *testing.T) {
+	_, err := open(t, nil, serve(t, policyPD{})).GetAccess(t.Context())
+	if !Refused(err) || !strings.Contains(err.Error(), "upgrade all processes") {
+		t.Error(err)
+	}
+}
