@@ -17,6 +17,9 @@ func mathLibrary() *lua.LTable {
 		},
 		"modf": func(c call) int {
 			whole, fraction := math.Modf(c.number(1))
+			if math.IsInf(whole, 0) {
+				fraction = math.Copysign(0, whole)
+			}
 			return c.results(lua.LNumber(whole), lua.LNumber(fraction))
 		},
 		"ldexp":      func(c call) int { return c.results(lua.LNumber(math.Ldexp(c.number(1), c.integer(2)))) },

@@ -151,8 +151,7 @@ func (c call) formatArgument(d directive, arg int) string {
 	case "d", "i":
 		return d.sprint("d", truncate(c.number(arg)))
 	case "u", "o", "x", "X":
-		d.flags = strings.ReplaceAll(strings.ReplaceAll(d.flags, "+", ""), " ", "")
-		return d.sprint(strings.Replace(d.verb, "u", "d", 1), truncateUnsigned(c.number(arg)))
+		return d.unsigned(truncateUnsigned(c.number(arg)))
 	case "e", "E", "f", "g", "G":
 		n := c.number(arg)
 		if !finite(n) {
@@ -171,6 +170,18 @@ func (c call) formatArgument(d directive, arg int) string {
 	}
 	c.fail("invalid option '%%%s' to 'format'", d.verb)
 	return ""
+}
+
+// unsigned differs from fmt as C does: there is no sign, zero has no 0x, and 0x counts in the width.
+func (d directive) unsigned(n uint64) string {
+	d.flags = strings.ReplaceAll(strings.ReplaceAll(d.flags, "+", ""), " ", "")
+	zeroPadded := d.precision < 0 && strings.Contains(d.flags, "0") && !strings.Contains(d.flags, "-")
+	if n == 0 {
+		d.flags = strings.ReplaceAll(d.flags, "#", "")
+	} else if zeroPadded && strings.Contains(d.flags, "#") && strings.EqualFold(d.verb, "x") {
+		d.width = max(d.width-len("0x"), 0)
+	}
+	return d.sprint(strings.Replace(d.verb, "u", "d", 1), n)
 }
 
 func (d directive) sprint(verb string, n any) string {

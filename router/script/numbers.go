@@ -35,6 +35,12 @@ func finite(n float64) bool { return !math.IsNaN(n) && !math.IsInf(n, 0) }
 // parseNumber is C's strtod on a whole string.
 func parseNumber(s string) (float64, bool) {
 	s = strings.Trim(cString(s), spaces)
+	switch { // ParseFloat takes no sign here
+	case strings.EqualFold(s, "-nan"):
+		return math.Copysign(math.NaN(), -1), true
+	case strings.EqualFold(s, "+nan"):
+		return math.NaN(), true
+	}
 	if strings.ContainsAny(s, "xX") && !strings.ContainsAny(s, "pP") {
 		s += "p0"
 	}
