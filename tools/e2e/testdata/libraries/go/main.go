@@ -1,4 +1,7 @@
-// Usage: go run . PORT PORT. Two instances of an application, one on each port.
+// Command go checks Go libraries built on Redis. It acts as two instances of an application, one
+// on each port.
+//
+//	go run . PORT PORT
 package main
 
 import (
