@@ -3,6 +3,7 @@ package segment
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -87,6 +88,15 @@ func (e *encoder) reset(seed uint32) {
 		e.buf = nil // do not retain the buffer of a large image
 	}
 	e.buf, e.seed = e.buf[:0], seed
+}
+
+// reserve makes room for frames at once. Growing by appends would copy large entries repeatedly.
+func (e *encoder) reserve(frames []raftlog.Frame) {
+	bytes := 0
+	for i := range frames {
+		bytes += frames[i].Bytes()
+	}
+	e.buf = slices.Grow(e.buf, bytes)
 }
 
 // begin leaves room for what end fills in.

@@ -112,6 +112,7 @@ func (w *Writer) Write(frames []raftlog.Frame) error {
 		w.records.seal(w.before.Number, w.before.Length)
 	}
 	seals := len(w.records.buf)
+	w.records.reserve(frames)
 	images := true
 	for i := range frames {
 		images = images && frames[i].Kind == raftlog.Image
