@@ -40,6 +40,11 @@ func (p *replicated) receive(m *raftpb.Message) {
 	}
 }
 
+// CompactMatched is Compact for the entries that all members have now.
+func (r *Replica) CompactMatched(keep int) {
+	r.log.CompactTo(keep, min(r.replicated.index, r.expendable()))
+}
+
 // CompactReplicated is Compact for the entries that all members have had for several syncs.
 // Call it once after each sync of the state.
 func (r *Replica) CompactReplicated(keep int) {

@@ -15,8 +15,9 @@ type applyQueue struct {
 }
 
 const (
-	maxDeferredRuns  = 16      // per replica
-	maxDeferredBytes = 1 << 20 // per worker
+	maxDeferredRuns  = 16        // per replica
+	maxDeferredBytes = 1 << 20   // per worker
+	maxUrgentBytes   = 256 << 10 // of a run that may pass others
 )
 
 // queueState is the list of the applyQueue that a replica is in.
@@ -88,11 +89,16 @@ func (w *worker) submitBacklog() {
 
 // next picks a replica from the backlog. It alternates between a leader, so that clients do
 // not wait for followers to catch up, and the oldest, so that none starves.
+//
+// Large runs wait their turn. Otherwise a store that applies slowly would answer its own clients
+// at full speed, and fall ever further behind in the shards that it follows.
 func (f *applyQueue) next() int {
 	if f.leaderWasLast {
 		return 0
 	}
-	return max(0, slices.IndexFunc(f.backlog, func(h *replicaHandle) bool { return h.replica.Leads() }))
+	return max(0, slices.IndexFunc(f.backlog, func(h *replicaHandle) bool {
+		return h.replica.Leads() && h.unapplied[0].run.Bytes() <= maxUrgentBytes
+	}))
 }
 
 // submitCommitted passes a replica's runs up to its first task to the applier, full or not.

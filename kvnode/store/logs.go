@@ -103,7 +103,8 @@ func (w *worker) compact() {
 	}
 	share := w.logBudget()
 	pinned := int(w.store.config.PinnedBytes) / len(w.store.workers)
-	total := w.compactLargest(w.logBytes(), share, (*shard.Replica).Compact)
+	total := w.compactLargest(w.logBytes(), share, w.compactMatched)
+	total = w.compactLargest(total, share, (*shard.Replica).Compact)
 	limit := share
 	if w.hasPinnedLog() {
 		limit += pinned
@@ -118,6 +119,12 @@ func (w *worker) compact() {
 	if total > limit {
 		w.store.syncIfCompactable(w.byShard)
 	}
+}
+
+// compactMatched drops entries that no follower waits for. It spares small logs, which free
+// little and may save a snapshot for a member that has lost its own.
+func (w *worker) compactMatched(r *shard.Replica, keep int) {
+	r.CompactMatched(max(keep, w.logBudget()/4/len(w.byShard)))
 }
 
 // compactReplicated drops the entries that no member needs, down to a sixteenth of the budget.
