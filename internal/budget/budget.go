@@ -21,10 +21,12 @@ const FreeBytes = 32 << 10
 // Cost is what a message of size bytes is charged.
 func Cost(size int) int { return max(0, size-FreeBytes) }
 
-// Budget counts bytes against a limit. It is safe for concurrent use and never waits.
+// Budget counts bytes against a limit. It is safe for concurrent use. Only AwaitRoom waits.
 type Budget struct {
 	Max  int64 // constant after the first use
 	used atomic.Int64
+
+	queue queue
 }
 
 // TryAcquire counts n bytes if they fit; zero bytes always fit. Refused bytes are

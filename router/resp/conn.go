@@ -113,7 +113,20 @@ func (c *conn) runOnce() bool {
 	if breach != nil || c.quit || c.err != nil || c.server.stopping.Load() {
 		return false
 	}
+	c.awaitRoom()
 	return c.read()
+}
+
+// awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
+// part of the budget goes on, or it would wait for itself.
+func (c *conn) awaitRoom() {
+	if c.reader.announced == 0 || c.tx.open || len(c.readAhead.parts) > 0 {
+		return
+	}
+	if !c.server.budget.AwaitRoom(c.ctx, c.reader.announced) {
+		c.reader.skipCommand(errTooMuchHeld)
+	}
+	c.reader.milestones++ // the wait does not count against the client
 }
 
 // readDeadline bounds the wait for the rest of a command. A partial command holds shared

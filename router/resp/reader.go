@@ -51,6 +51,8 @@ type reader struct {
 	arg     []byte   // the beginning of the present argument
 	size    int      // bytes held for the command
 	refusal string   // why the command is being skipped
+	// announced is the length of the command's first large argument, while none of it is charged.
+	announced int
 
 	// arena holds small arguments. It is never reused, because an outgoing message may still refer
 	// to an argument after its command was answered.
@@ -185,7 +187,12 @@ func (r *reader) gather() (bool, error) {
 			if err != nil || !ok {
 				return false, err
 			}
+			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == "" && budget.Cost(r.size) == 0 {
+				r.announced = r.bulk
+				return false, nil
+			}
 		}
+		r.announced = 0
 		if !r.body() {
 			return false, nil
 		}
@@ -258,6 +265,9 @@ func (r *reader) body() bool {
 	take := min(have, r.bulk)
 	r.admit(take)
 	if r.refusal == "" {
+		if len(r.arg)+take > cap(r.arg) { // append grows by a quarter, and so copies a value five times
+			r.arg = append(make([]byte, 0, len(r.arg)+min(r.bulk, len(r.arg)+2*take)), r.arg...)
+		}
 		r.arg = append(r.arg, r.buf[r.start:r.start+take]...)
 	}
 	r.start += take

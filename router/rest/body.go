@@ -24,6 +24,9 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 	if r.ContentLength > limit {
 		return nil, nil, tooLarge("the %s has %d bytes, at most %d are allowed", what, r.ContentLength, limit)
 	}
+	if !h.budget.AwaitRoom(r.Context(), int(r.ContentLength)) {
+		return nil, nil, h.full()
+	}
 	b := &bodyReader{
 		handler: h, control: http.NewResponseController(w), from: http.MaxBytesReader(w, r.Body, limit),
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),

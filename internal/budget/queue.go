@@ -1,0 +1,72 @@
+package budget
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// maxWait leaves half of the usual 10 s for the request itself.
+	maxWait = 5 * time.Second
+	// halfLife is how fast announced bytes stop counting. They are charged as they arrive, so a
+	// client that sends none delays the others only briefly.
+	halfLife = 20 * time.Millisecond
+	// After stallTime without room, the bytes in use are ignored for stallMemory: they belong to
+	// clients that neither finish their requests nor read their responses.
+	stallTime   = 2 * time.Second
+	stallMemory = 10 * time.Second
+)
+
+// queue orders the callers of AwaitRoom.
+type queue struct {
+	once sync.Once
+	head chan struct{} // its holder owns the fields below
+
+	announced, stalled   int64
+	decayedAt, stalledAt time.Time
+}
+
+// AwaitRoom waits in FIFO order until half of the budget is free, and reports whether that
+// happened in time. Call it before reading a request that announces size bytes: they stay with
+// the client meanwhile, whereas a refused request is received, discarded and sent again. It
+// acquires nothing.
+func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
+	if Cost(size) == 0 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	q := &b.queue
+	q.once.Do(func() { q.head = make(chan struct{}, 1) })
+	select {
+	case q.head <- struct{}{}:
+		defer func() { <-q.head }()
+	case <-ctx.Done():
+		return false
+	}
+	for began := time.Now(); !b.hasRoom(); {
+		select {
+		case <-time.After(halfLife):
+		case <-ctx.Done():
+			return false
+		}
+		if time.Since(began) >= stallTime {
+			q.stalled, q.stalledAt = b.Used(), time.Now()
+		}
+	}
+	q.announced += min(int64(Cost(size)), b.Max/16)
+	return true
+}
+
+// hasRoom is for the head of the queue.
+func (b *Budget) hasRoom() bool {
+	q, used, now := &b.queue, b.Used(), time.Now()
+	if halvings := now.Sub(q.decayedAt) / halfLife; halvings > 0 {
+		q.announced, q.decayedAt = q.announced>>halvings, now
+	}
+	if q.stalled = min(q.stalled, used); now.Sub(q.stalledAt) > stallMemory {
+		q.stalled = 0
+	}
+	return used-q.stalled+q.announced <= max(0, b.Max-q.stalled)/2
+}
