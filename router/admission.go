@@ -29,16 +29,20 @@ const (
 	causeUnsent      = "answers"
 	causeConnections = "connections"
 	causeWaiting     = "waiting"
+	causeLargeWrites = "large_writes"
 	retryMS          = 10
 	slowerMS         = 50
+	largeRetryMS     = 1000
 )
 
 // acquire admits or rejects a request. The caller must call release in both cases.
-func (a *admission) acquire(bytes int64) *kvpb.ErrorDetail {
+func (a *admission) acquire(bytes int64, largeWrite bool) *kvpb.ErrorDetail {
 	requests, held := a.requests.Add(1), a.bytes.Add(bytes)
 	switch {
 	case requests > a.maxRequests:
 		return a.busy(causeRequests, retryMS, "this router has %d requests in flight, its maximum: send less at once", a.maxRequests)
+	case largeWrite && held > a.maxBytes-a.maxBytes/8 && held > bytes: // the rest is for small requests
+		return a.busy(causeBytes, largeRetryMS, "requests in flight on this router leave no room for a large write in %d MiB, its maximum: send less at once", a.maxBytes>>20)
 	case held > a.maxBytes && held > bytes: // a single request is always admitted
 		return a.busy(causeBytes, retryMS, "requests in flight on this router use %d MiB, its maximum: send less at once", a.maxBytes>>20)
 	}

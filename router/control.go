@@ -28,6 +28,7 @@ type control struct {
 
 	admission admission
 	large     *largeValueLimiter
+	window    *callstream.Window // of large writes
 	slow      *slowLog
 	closing   atomic.Bool
 }
@@ -57,8 +58,12 @@ func (c *control) launch(f *flight) {
 		f.own = c.session.Begin()
 	}
 	f.bytes = int64(f.request.SizeVT())
-	if d := first(denied, c.admission.acquire(f.bytes)); d != nil {
+	if d := first(denied, c.admission.acquire(f.bytes, f.isLargeWrite())); d != nil {
 		f.fail(d)
+		return
+	}
+	if f.isLargeWrite() {
+		f.attemptInWindow()
 		return
 	}
 	f.attempt()

@@ -16,6 +16,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/internal/telemetry"
@@ -153,6 +154,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 		responses: &responseLimiter{budget: &budget.Budget{Max: r.config.MaxHeldBytes}, admission: &r.control.admission},
 	}
 	r.server = s
+	r.control.window = callstream.NewWindow(writeWindowBytes)
 	r.control.large = newLargeValueLimiter(s.responses.budget)
 	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -72,8 +73,9 @@ func (o Options) authorization() string { return dial.Header(o.User, o.Password,
 type Client struct {
 	options Options
 	routers []*endpoint
-	session *session.Session // nil with NoSession
-	next    atomic.Uint64    // spreads calls over the routers
+	window  *callstream.Window // of large writes
+	session *session.Session   // nil with NoSession
+	next    atomic.Uint64      // spreads calls over the routers
 }
 
 // maxRouters bounds the connections of one client.
@@ -94,7 +96,7 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o}
+	c := &Client{options: o, window: callstream.NewWindow(writeWindowBytes)}
 	if !o.NoSession {
 		c.session = session.New(rand.Uint64())
 	}

@@ -24,6 +24,14 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 	if !ok {
 		deadline = time.Now().Add(c.options.Timeout)
 	}
+	large := write && r.SizeVT() > callstream.LargeWriteBytes
+	if large {
+		leave, refused := c.enterWindow(ctx, r.SizeVT(), deadline)
+		if refused != nil {
+			return nil, refused
+		}
+		defer leave()
+	}
 	var sending *session.Write
 	if write && c.session != nil {
 		sending = c.session.Begin()
@@ -50,7 +58,11 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && ambiguousErr == nil:
 			sending.Restamp(failed.nowMs)
 		}
-		if !retryable(failed, write, sending != nil) || !backOff(ctx, attempt, deadline) {
+		pause := pauseAfter(attempt)
+		if large && failed.Reason == kvpb.Reason_REASON_BUSY {
+			pause *= largePauseFactor
+		}
+		if !retryable(failed, write, sending != nil) || !sleep(ctx, pause, deadline) {
 			if ambiguousErr != nil {
 				failed = ambiguousErr
 			}
@@ -96,8 +108,15 @@ func retryable(e *Error, write, inSession bool) bool {
 
 // backOff sleeps before a retry. It returns false if the call is out of time.
 func backOff(ctx context.Context, attempt int, deadline time.Time) bool {
+	return sleep(ctx, pauseAfter(attempt), deadline)
+}
+
+func pauseAfter(attempt int) time.Duration {
 	pause := min(maxPause, firstPause<<min(attempt, 10))
-	pause = pause/2 + rand.N(pause)
+	return pause/2 + rand.N(pause)
+}
+
+func sleep(ctx context.Context, pause time.Duration, deadline time.Time) bool {
 	if time.Until(deadline) <= pause {
 		return false
 	}

@@ -1,0 +1,29 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// writeWindowBytes of large writes may be in flight for each router. A router stops reading a
+	// stream at 64 MiB, and small calls would then wait too.
+	writeWindowBytes = 16 << 20
+	// largePauseFactor stretches the backoff of a large write that a router was too busy for,
+	// because each attempt sends all of it again.
+	largePauseFactor = 32
+)
+
+// enterWindow waits until a large write may be sent.
+func (c *Client) enterWindow(ctx context.Context, bytes int, deadline time.Time) (leave func(), _ *Error) {
+	if leave = c.window.Enter(ctx, int64(bytes), len(c.routers), deadline); leave != nil {
+		return leave, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, failure(err, kvpb.Reason_REASON_DEADLINE, "the context ended before the call was sent: %v", err)
+	}
+	return nil, failure(nil, kvpb.Reason_REASON_BUSY,
+		"the write has %d KiB, and waited too long behind other large writes of this client: send fewer at once, or allow more time", bytes>>10)
+}

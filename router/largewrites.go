@@ -1,0 +1,50 @@
+package router
+
+import (
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// writeWindowBytes of large writes may be in flight for each store of the cluster. More add no
+// throughput: they overflow the stores' queues and logs, and delay small requests.
+const writeWindowBytes = 3 << 20
+
+func (f *flight) isLargeWrite() bool { return f.write && f.bytes > callstream.LargeWriteBytes }
+
+// attemptInWindow makes the first attempt of a large write once the window has room.
+func (f *flight) attemptInWindow() {
+	c, stores := f.control, 0
+	if table := c.cache.Table(); table != nil {
+		stores = len(table.Addrs())
+	}
+	if leave := c.window.TryEnter(f.bytes, stores); leave != nil {
+		f.holdRoom(leave)
+		f.attempt()
+		return
+	}
+	go func() { // transfers ownership
+		if leave := c.window.Enter(f.ctx, f.bytes, stores, f.deadline); leave != nil {
+			f.holdRoom(leave)
+		} else if f.ctx.Err() == nil {
+			f.fail(c.admission.busy(causeLargeWrites, largeRetryMS,
+				"the write has %d KiB, and waited too long behind other large writes: send fewer at once, or allow more time", f.bytes>>10))
+			return
+		}
+		f.attempt()
+	}()
+}
+
+// holdRoom leaves the window when the flight ends, or at a first backoff for an unavailable shard.
+// A write that waits for a busy store keeps its room, or that store would get further ones.
+func (f *flight) holdRoom(leave func()) {
+	respond := f.respond
+	f.respond = func(r *kvpb.Response) {
+		leave()
+		respond(r)
+	}
+	f.releaseMemory = func() {
+		if f.lastErr.GetReason() != kvpb.Reason_REASON_BUSY {
+			leave()
+		}
+	}
+}
