@@ -301,7 +301,7 @@ func (f *flight) retryLater(why *kvpb.ErrorDetail, v verdict, atLeast time.Durat
 		f.failedAttempts++
 	}
 	f.unreserve()
-	wait := min(time.Until(f.deadline), pause(f.backoffs, atLeast))
+	wait := min(time.Until(f.deadline), pause(f.backoffs, v, atLeast))
 	f.backoffs++
 	time.AfterFunc(wait, f.attempt) // transfers ownership
 }

@@ -32,6 +32,18 @@ func TestLeaderHintsDoNotIncreaseBackoff(t *testing.T) {
 	})
 }
 
+func TestBackoffIsShortOnlyDuringAnElection(t *testing.T) {
+	if p := pause(electionPauses-1, retryOther, 0); p >= maxPause/2 {
+		t.Errorf("it pauses for %v during an election", p)
+	}
+	if p := pause(electionPauses, retryOther, 0); p < maxPause/2 {
+		t.Errorf("it pauses for %v in a long outage", p)
+	}
+	if p := pause(electionPauses-1, retrySame, 0); p < maxPause/2 {
+		t.Errorf("it pauses for %v at a busy store", p)
+	}
+}
+
 // Clients that never read delay large values only once.
 func TestStalledClientsDelayLargeValuesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

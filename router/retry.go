@@ -64,8 +64,11 @@ func isOutcome(r kvpb.Reason) bool {
 
 const (
 	firstPause = 2 * time.Millisecond
-	// maxPause bounds how late an election's end is noticed.
-	maxPause = 200 * time.Millisecond
+	maxPause   = 200 * time.Millisecond
+	// electionPause bounds the first electionPauses backoffs of a search for the leader, and so
+	// how late an election's end is noticed. They last 0.8 s; a longer outage is polled slowly.
+	electionPause  = 50 * time.Millisecond
+	electionPauses = 20
 	// maxFastRetries bounds consecutive retries without a backoff.
 	maxFastRetries = 4
 )
@@ -73,8 +76,11 @@ const (
 // pause returns an exponential backoff of 2 to 200 ms, with jitter to spread requests that
 // failed together. before counts only backoffs, because a leader transfer causes several
 // immediate retries within a moment.
-func pause(before int, atLeast time.Duration) time.Duration {
+func pause(before int, v verdict, atLeast time.Duration) time.Duration {
 	p := min(maxPause, firstPause<<min(before, 10))
+	if v == retryOther && before < electionPauses {
+		p = min(p, electionPause)
+	}
 	p = p/2 + rand.N(p)
 	return max(p, atLeast)
 }
