@@ -226,6 +226,9 @@ func (h host) Answered(id ident.StoreID, err error) {
 // Unreachable implements transport.Host.
 func (h host) Unreachable(id ident.StoreID) { h.store.Unreachable(id) }
 
+// Suspect implements transport.Host.
+func (h host) Suspect(id ident.StoreID) { h.store.Suspect(id) }
+
 // Snapshot implements transport.Host.
 func (h host) Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
 	return snapshot.Receive(ctx, h.store, from, header, next)

@@ -11,7 +11,7 @@ import (
 // An idle group quiesces: its replicas get no ticks, so the leader sends no heartbeats and
 // followers do not time out (R32). Their stores monitor each other instead, see kvnode/store.
 // Missed ticks are not replayed, so votes and leases that rely on the election timeout stay
-// safe, and a failover takes up to one election timeout longer.
+// safe, and a failover by timeout takes up to one election timeout longer.
 
 // QuiescedState is the state in which a group may quiesce: all logs end at Index and are fully
 // applied.
@@ -71,6 +71,14 @@ func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *Qu
 	}
 	r.releaseBuffers()
 	return true
+}
+
+// LeaderWakeUp returns a message that wakes this follower's leader, if it has one. It is a
+// rejected pre-vote, which a leader of any release otherwise ignores.
+func (r *Replica) LeaderWakeUp() (raftpb.Message, bool) {
+	basic := r.node.BasicStatus()
+	m := raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}
+	return m, m.To != raft.None && m.To != m.From && !r.retired
 }
 
 // releaseBuffers frees an idle replica's empty queues, which add up over ten thousand

@@ -50,6 +50,7 @@ type Replica struct {
 	replicated    replicated
 	departure     departure
 	ineligible    ineligibility
+	suspicion     suspicion
 	idle          int // ticks since there was anything to do
 
 	sending   outgoingSnapshots
@@ -155,10 +156,10 @@ func (r *Replica) Tick() {
 	r.ineligible.tick(r.leader != 0)
 	r.maybeTransfer()
 	r.node.Tick()
+	r.advanceSuspicion()
 }
 
-// Campaign starts an election now. It is for new groups and tests; a running group elects on
-// timeout.
+// Campaign starts an election now, with a pre-vote.
 func (r *Replica) Campaign() { _ = r.node.Campaign() }
 
 // Unreachable reports that messages to a peer are being lost.
@@ -171,7 +172,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 		return false
 	}
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
-		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on {
+		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on || r.preempts(&m) {
 		return true
 	}
 	r.clampCommit(&m)

@@ -49,7 +49,10 @@ func (v *votes) tick() {
 	v.promised = max(v.promised-1, 0)
 }
 
-// heard renews the promise not to vote if m is from the current leader.
+// withheld reports whether a lease may still rely on this replica.
+func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
+
+// heard renews the promise not to vote, and ends a suspicion, if m is from the current leader.
 //
 // Raft refuses votes only while it knows a leader. Any message of a later term, even a late
 // response to an old vote request, clears the leader, and raft would then vote at once.
@@ -59,6 +62,7 @@ func (r *Replica) heard(m *raftpb.Message) {
 	}
 	if basic := r.node.BasicStatus(); basic.Term == m.Term && basic.Lead == m.From {
 		r.votes.promised = r.votes.silence
+		r.suspicion = suspicion{}
 	}
 }
 

@@ -47,7 +47,7 @@ const connectTimeout = time.Second
 func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	connection, err := c.connect(ctx)
 	if err != nil {
-		return nil, status.Error(codes.Unavailable, dial.Explain(err.Error()))
+		return nil, connectError{err}
 	}
 	d := drpcconn.NewWithOptions(connection, drpcconn.Options{Manager: options()})
 	go connection.watch(d.Closed())
@@ -63,6 +63,17 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 		return nil, status.Error(codes.Unavailable, c.explain(ctx, err))
 	}
 	return &clientStream{stream: stream{s}, ctx: ctx, close: func() { _ = d.Close() }}, nil
+}
+
+// connectError is a status that keeps its cause for errors.Is.
+type connectError struct{ cause error }
+
+func (e connectError) Error() string { return e.GRPCStatus().String() }
+
+func (e connectError) Unwrap() error { return e.cause }
+
+func (e connectError) GRPCStatus() *status.Status {
+	return status.New(codes.Unavailable, dial.Explain(e.cause.Error()))
 }
 
 // explain says why a new connection ended before the server's first message.

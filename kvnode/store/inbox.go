@@ -17,7 +17,7 @@ import (
 // also has a method abandon, which releases it if the store stops first. By source:
 //
 //	Store.Order   creation, discard, instruction, sealRequest
-//	Store         depart, unreachable
+//	Store         depart, suspected, unreachable
 //	applier       applied, created, dropped, expiredFound, snapshotInstalled
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten

@@ -25,6 +25,8 @@ const (
 // quiescence holds whether a replica is quiesced and what wakes it.
 type quiescence struct {
 	quiesced bool
+	// notified is set from the leader's quiesce notice to this follower's next tick.
+	notified bool
 	// ticking is set while the replica is in liveness.ticking.
 	ticking bool
 	leader  ident.StoreID   // it wakes if this store times out
@@ -149,8 +151,24 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.reap(h)
 		w.touch(h)
 	}
+	if h.quiescence.notified {
+		h.quiescence.notified = false
+		w.wakeLeader(h)
+	}
 	h.publishStatus()
 	return true
+}
+
+// wakeLeader asks for heartbeats for a follower that is awake while its leader may not be.
+// Otherwise it would time out, and vote for a replica that merely cannot reach the leader.
+func (w *worker) wakeLeader(h *replicaHandle) {
+	m, ok := h.replica.LeaderWakeUp()
+	if !ok {
+		return
+	}
+	id, leader := h.replica.Identity(), ident.PeerID(m.To)
+	o := w.outgoing(leader.Store())
+	o.envelopes = append(o.envelopes, transport.Envelope{Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: leader, Message: m})
 }
 
 // quiesceLeader quiesces a group that this store leads, if it is idle.
@@ -177,6 +195,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 
 // quiesceFollower quiesces a follower if it matches its leader, whose store must be live.
 func (w *worker) quiesceFollower(h *replicaHandle, m *transport.Envelope) {
+	h.quiescence.notified = true
 	rest := shard.QuiescedState{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
 	switch {
 	case w.store.config.QuiesceAfter < 0, h.rejoinReason != "", len(h.unapplied) > 0, h.touched, m.Message.Commit != m.Message.Index,

@@ -29,6 +29,7 @@ func (c *counter) Deliver(_ ident.StoreID, envelopes []transport.Envelope) {
 }
 func (c *counter) Remember(ident.StoreID, transport.Life) error { return nil }
 func (c *counter) Answered(ident.StoreID, error)                {}
+func (c *counter) Suspect(ident.StoreID)                        {}
 func (c *counter) Unreachable(ident.StoreID)                    {}
 func (c *counter) Snapshot(context.Context, ident.StoreID, *peerpb.SnapshotHeader, func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
 	return nil, errors.ErrUnsupported

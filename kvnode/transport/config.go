@@ -53,8 +53,8 @@ type Config struct {
 	// FrameBytes is the target size of a frame: 4 MiB. A larger message is sent alone.
 	FrameBytes int
 
-	// ReconnectMin and ReconnectMax bound the reconnect backoff: 50 ms, doubling up to 2 s, with
-	// 50 % jitter. Messages for a disconnected store are dropped.
+	// ReconnectMin and ReconnectMax bound the reconnect backoff: 10 ms, doubling up to 2 s, with
+	// 50 % jitter. Messages for a disconnected store are dropped. The first pause delays a failover.
 	ReconnectMin, ReconnectMax time.Duration
 	// HandshakeTimeout bounds dialing and the handshake, on both sides: 10 s.
 	HandshakeTimeout time.Duration
@@ -71,7 +71,7 @@ func (c Config) withDefaults() Config {
 	positive(&c.QueueMessages, 8192)
 	positive(&c.QueueBytes, 2*MaxFrameBytes)
 	positive(&c.FrameBytes, 4<<20)
-	positive(&c.ReconnectMin, 50*time.Millisecond)
+	positive(&c.ReconnectMin, 10*time.Millisecond)
 	positive(&c.ReconnectMax, 2*time.Second)
 	positive(&c.HandshakeTimeout, dial.Timeout)
 	positive(&c.Newest, level.Newest)

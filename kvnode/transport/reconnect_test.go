@@ -75,6 +75,17 @@ func TestMessagesForAnAbsentStoreAreDropped(t *testing.T) {
 	}
 }
 
+func TestOnlyARefusedConnectionRaisesSuspicion(t *testing.T) {
+	one, two := start(t, 1), start(t, 2)
+	one.knows(two)
+	one.welcomed(t, two)
+
+	two.Close() // it still listens
+	one.host.until(t, "failed attempts without suspicion", func() bool { return one.host.unreachable[2] > 2 && one.host.suspected == 0 })
+	two.stop()
+	one.host.until(t, "the suspicion", func() bool { return one.host.suspected == 2 })
+}
+
 func TestStoreChangesItsAddress(t *testing.T) {
 	one, old := start(t, 1), start(t, 2, boot(1, 10))
 	one.knows(old)

@@ -44,6 +44,7 @@ type host struct {
 	answers     map[ident.StoreID]error
 	welcomes    map[ident.StoreID]int
 	unreachable map[ident.StoreID]int
+	suspected   ident.StoreID
 	snapshots   []received
 
 	forget error         // what Remember returns
@@ -101,6 +102,8 @@ func (h *host) Answered(store ident.StoreID, err error) {
 }
 
 func (h *host) Unreachable(store ident.StoreID) { h.change(func() { h.unreachable[store]++ }) }
+
+func (h *host) Suspect(store ident.StoreID) { h.change(func() { h.suspected = store }) }
 
 // Snapshot counts the chunks of a snapshot as an installed one.
 func (h *host) Snapshot(_ context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {

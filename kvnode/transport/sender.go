@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -101,4 +102,7 @@ func (s *sender) markDisconnected(err error) {
 		host.Answered(s.store, refused.Refused)
 	}
 	host.Unreachable(s.store)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		host.Suspect(s.store)
+	}
 }

@@ -54,6 +54,9 @@ type Host interface {
 	// Unreachable reports that the stream to a store broke or could not be opened. Messages in
 	// flight may be lost, which Raft needs to know.
 	Unreachable(store ident.StoreID)
+	// Suspect reports that a store's address refused a TCP connection, as it does once the
+	// process has died. It is called for every attempt.
+	Suspect(store ident.StoreID)
 	// Snapshot receives a snapshot, reading chunks from next until io.EOF. It returns when the
 	// snapshot is installed or refused, or when ctx ends.
 	Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error)

@@ -14,13 +14,16 @@ import (
 // backgroundWriters is how many clients write while a store is stopped.
 const backgroundWriters = 8
 
-// election is the shortest time that an election takes.
+// election is the shortest time that an election takes after a timeout, or with leases.
 const election = 500 * time.Millisecond
 
 // Each store in turn stops gracefully under load, loses its tmpfs as in a reboot, and returns
 // with the same replica IDs. No client sees an error or waits for an election.
 func TestEndToEndPlannedRestartsOfMachinesAreNotNoticed(t *testing.T) {
-	c := startCluster(t, 3, 16)
+	c := planCluster(t, 3, 16)
+	// Without leases, an election after the exit would be too fast to tell from a transfer.
+	c.pd.spec.Args = append(c.pd.spec.Args, "--reads-lease")
+	c.begin()
 	for i := range c.stores {
 		longest := leastOf(func() time.Duration { return c.restartMachine(i) }, election)
 		if longest > election {

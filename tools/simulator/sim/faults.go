@@ -81,6 +81,9 @@ func (p *injector) inject() {
 	if w.quorumLoss() && w.odds(0.1) {
 		w.pd.failover()
 	}
+	if w.odds(0.1) {
+		p.someLeader().refuseConnections() // a false alarm
+	}
 	p.restartSome()
 }
 
@@ -232,7 +235,11 @@ func (p *injector) partition() {
 			}
 		}
 	case 1:
-		net.isolate(p.someLeader().id)
+		isolated := p.someLeader()
+		net.isolate(isolated.id)
+		if w.odds(0.3) {
+			isolated.refuseConnections()
+		}
 	case 2:
 		for range 3 {
 			a, b := pick(w, w.nodes...), pick(w, w.nodes...)

@@ -30,6 +30,7 @@ func leaseScenarios() []scenario {
 		{name: "late lease", act: lateLease},
 		{name: "lease after transfer", act: leaseAfterTransfer},
 		{name: "restart during lease", act: restartDuringLease},
+		{name: "refusal during lease", act: refusalDuringLease},
 	}
 }
 

@@ -182,6 +182,9 @@ func (n *node) crash() {
 	if n.world.odds(0.3) {
 		n.tear()
 	}
+	if !n.world.clientsPaused && n.world.odds(0.5) { // scenarios without clients control what wakes a group
+		n.refuseConnections()
+	}
 }
 
 // tear appends a torn write to the newest non-empty segment.

@@ -14,6 +14,7 @@ func quiesceScenarios() []scenario {
 		{name: "quiesced leader restart", act: quiescedLeaderRestart},
 		{name: "quiesced follower return", act: quiescedFollowerReturn},
 		{name: "quiesced expiry", act: quiescedExpiry},
+		{name: "broken link", act: brokenLink},
 	}
 }
 
@@ -80,6 +81,9 @@ func quiescedLeaderCrash(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		term := w.termOf(leader)
 		leader.crash()
+		if w.odds(0.3) {
+			leader.refuseConnections()
+		}
 		w.mustElect(leader, term)
 		leader.start()
 	}

@@ -27,6 +27,7 @@ func (w *World) scenario() scenario {
 		scenario{name: "late round", act: lateRound},
 		scenario{name: "deposed reader", act: deposedReader},
 		scenario{name: "lost log", act: lostLog},
+		scenario{name: "broken link", act: brokenLink},
 		scenario{name: "crash after ack", act: crashAfterAck},
 		scenario{name: "slow clock", begin: unevenClocks, act: slowClock},
 		scenario{name: "skewed clock", act: skewedClock}, scenario{name: "skewed clock", act: skewedClock},

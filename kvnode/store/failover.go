@@ -1,0 +1,25 @@
+package store
+
+import "github.com/miruvor/miruvor/internal/ident"
+
+// Suspect reports that a store refuses connections, so its process has probably died. The
+// groups that it led elect early (R41).
+func (s *Store) Suspect(store ident.StoreID) {
+	for _, w := range s.workers {
+		w.inbox.post(suspected{store})
+	}
+}
+
+// suspected says that a store refuses connections.
+type suspected struct{ store ident.StoreID }
+
+func (e suspected) handle(w *worker) {
+	if w.logs.stuck {
+		return
+	}
+	for _, h := range w.byShard {
+		if h.permitted && h.replica.Suspect(e.store) {
+			w.touch(h)
+		}
+	}
+}

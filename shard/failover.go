@@ -1,0 +1,124 @@
+package shard
+
+import (
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// A follower suspects its leader when the leader's store refuses connections, and then
+// campaigns without waiting for raft's randomized timeout (R41).
+//
+// A refusal proves nothing: a firewall sends the same. So a suspicion leads only to pre-votes,
+// which followers that still hear the leader ignore, and with leases it has no effect until
+// the promise not to vote has expired (R17).
+//
+// All followers see a crash at the same moment. To avoid a split vote they agree on an order:
+// the longest log first, then by rank.
+
+// suspicion is zero while the replica suspects no leader. A message from the leader or a new
+// term ends it. So does an election timeout without a result; raft's own timer runs throughout.
+type suspicion struct {
+	leader ident.PeerID
+	term   uint64
+	// Ticks until the replica campaigns, and until it gives up. Both count only while it may vote.
+	waitTicks, leftTicks int
+}
+
+// staggerTicks separates the campaigns of two ranks. One would be too few, because the stores
+// do not tick in phase.
+const staggerTicks = 2
+
+// Suspect reports that a store refuses connections. It returns whether the replica must act
+// now, even if it is quiesced.
+func (r *Replica) Suspect(store ident.StoreID) bool {
+	basic := r.node.BasicStatus()
+	leader := ident.PeerID(basic.Lead)
+	if r.retired || leader.Store() != store || leader == r.id || r.suspects() {
+		return false
+	}
+	r.suspicion = suspicion{leader: leader, term: basic.Term, leftTicks: r.config.ElectionTicks}
+	r.suspicion.waitTicks = staggerTicks * r.rank(r.id)
+	if r.lease.on() {
+		return false
+	}
+	r.votes.promised = 0
+	_ = r.node.ForgetLeader() // a follower cannot refuse it
+	r.advanceSuspicion()
+	return true
+}
+
+func (r *Replica) suspects() bool {
+	return r.suspicion.leftTicks > 0 && r.suspicion.term == r.Term()
+}
+
+// advanceSuspicion campaigns once it is the replica's turn, and then on every tick: the others
+// ignore pre-votes until they suspect the leader too.
+func (r *Replica) advanceSuspicion() {
+	if !r.suspects() || r.votes.withheld() {
+		return
+	}
+	s := &r.suspicion
+	s.leftTicks--
+	if s.waitTicks > 0 {
+		s.waitTicks--
+	} else if r.maySucceed() {
+		r.Campaign()
+	}
+}
+
+// maySucceed reports whether the replica should compete for the leadership.
+func (r *Replica) maySucceed() bool {
+	return r.conf.Votes(r.id) && !r.ineligible.on && !r.departure.begun
+}
+
+// preempts reports whether the replica ignores a pre-vote because it is the better candidate
+// and campaigns itself. Raft would let two crossing pre-votes both succeed.
+func (r *Replica) preempts(m *raftpb.Message) bool {
+	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
+		return false
+	}
+	if !r.precedes(m) {
+		r.suspicion.waitTicks = max(r.suspicion.waitTicks, staggerTicks)
+		return false
+	}
+	r.suspicion.waitTicks = 0
+	if !r.preCandidate() {
+		r.Campaign()
+	}
+	return r.preCandidate() // raft may have refused (P-14)
+}
+
+func (r *Replica) preCandidate() bool {
+	return r.node.BasicStatus().RaftState == raft.StatePreCandidate
+}
+
+// precedes reports whether the replica is a better candidate than the sender of a pre-vote.
+func (r *Replica) precedes(m *raftpb.Message) bool {
+	index, _ := r.log.LastIndex() // a log always knows its end
+	term, _ := r.log.Term(index)
+	return cmp.Or(
+		cmp.Compare(term, m.LogTerm),
+		cmp.Compare(index, m.Index),
+		cmp.Compare(r.rank(ident.PeerID(m.From)), r.rank(r.id)),
+	) > 0
+}
+
+// rank is a voter's place among the successors of the suspected leader, from 0. Other replicas
+// come last. A hash of shard and term rotates the order, to spread the leaderships of a store.
+func (r *Replica) rank(id ident.PeerID) int {
+	successors := slices.DeleteFunc(r.conf.Members(), func(p ident.PeerID) bool {
+		return p == r.suspicion.leader || !r.conf.Votes(p)
+	})
+	place := slices.Index(successors, id)
+	if place < 0 {
+		return len(successors)
+	}
+	const goldenRatio = 0x9e3779b97f4a7c15 // Fibonacci hashing
+	rotation := int((uint64(r.shard) + r.suspicion.term) * goldenRatio >> 40)
+	return (place + rotation) % len(successors)
+}

@@ -1,0 +1,62 @@
+package sim
+
+// Stores suspect a peer that refuses connections (R41). The refusals may come late, repeatedly,
+// not at all, or from a firewall in front of a healthy store.
+
+// suspect lets a peer refuse a connection of this node.
+func (n *node) suspect(peer *node) {
+	if !n.up() || n == peer {
+		return
+	}
+	n.world.mark('R', uint64(n.id), uint64(peer.id))
+	n.world.tracef("store %v suspects store %v", n.id, peer.id)
+	n.store.Suspect(peer.id)
+	n.kick()
+}
+
+// refuseConnections lets the other stores redial a node twice in vain.
+func (n *node) refuseConnections() {
+	w := n.world
+	for _, other := range w.nodes {
+		w.after(w.between(0, tick), func() { other.suspect(n) })
+		w.after(w.between(tick, 4*tick), func() { other.suspect(n) })
+	}
+}
+
+// refusalDuringLease isolates a leader with a lease behind a firewall that refuses connections.
+func refusalDuringLease(w *World) {
+	w.advance(w.between(20*millisecond, 200*millisecond))
+	leader, _ := w.roles()
+	if leader == nil {
+		return
+	}
+	w.renewLease(leader, w.between(20*millisecond, 100*millisecond))
+	w.network.isolate(leader.id)
+	leader.refuseConnections()
+	w.readAcrossFailover(leader)
+}
+
+// brokenLink refuses all connections between a leader and one follower. The leader must stay.
+// Clients are paused, so that the follower's log is complete and the group may quiesce.
+func brokenLink(w *World) {
+	w.advance(w.between(20*millisecond, 200*millisecond))
+	w.roles()
+	w.clientsPaused = true
+	defer func() { w.clientsPaused = false }()
+	w.advance(w.between(100*millisecond, 500*millisecond))
+	leader, followers := w.roles()
+	if leader == nil {
+		return
+	}
+	term, cutOff := w.termOf(leader), followers[0]
+	w.network.cut[link{leader.id, cutOff.id}], w.network.cut[link{cutOff.id, leader.id}] = true, true
+	for range 20 {
+		cutOff.suspect(leader)
+		leader.suspect(cutOff)
+		w.advance(w.between(tick, 10*tick))
+	}
+	if w.leader(targetShard) != leader || w.termOf(leader) != term {
+		w.fail("store %v led shard %v in term %d, and a broken link to store %v deposed it", leader.id, targetShard, term, cutOff.id)
+	}
+	w.network.heal()
+}
