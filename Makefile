@@ -66,7 +66,7 @@ BENCH_COUNT ?= 6
 BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
-.PHONY: help deps build install dist package-test chart-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-diff bench-big bench-sweep bench-scan bench-scripts bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
+.PHONY: help deps build install dist package-test chart-test rocksdb build-nocgo test race lint lint-go lint-proto lint-compat interfaces two-releases two-releases-short fmt proto sim soak mutants chaos chaos-mutants power-cuts disk-faults bench bench-targets bench-diff bench-big bench-sweep bench-scan bench-scripts bench-failover microbench fuzz e2e scenarios playground retest-tools ci clean
 
 help: ## Show what each target does.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -154,6 +154,9 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 
 bench: build $(ETCD) ## Measure Miruvor against its peers (BENCH_SECONDS=900).
 	bin/miruload bench --budget $(BENCH_SECONDS)s --etcd $(ETCD) $(BENCH_FLAGS)
+
+bench-targets: build $(ETCD) ## Measure every performance target in one run; needs 22 GiB in TMPDIR.
+	PATH="$(TOOLS):$$PATH" bin/miruload targets $(BENCH_FLAGS)
 
 bench-big: build ## Load BENCH_KEYS (10,000,000) keys on three stores and measure; needs 6 GB in TMPDIR.
 	bin/miruload big --keys $(BENCH_KEYS) $(BENCH_FLAGS)

@@ -3,7 +3,9 @@ package workload
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"math/bits"
+	"slices"
 )
 
 // maxDigits is how much of a key tells it from others; the rest is filler.
@@ -28,7 +30,31 @@ func NewKeys(size int, count uint64) (Keys, error) {
 
 // Append adds the key with an index to b.
 func (k Keys) Append(b []byte, index uint64) []byte {
-	x := scatter(index, uint(4*k.digits))
+	return k.format(b, scatter(index, uint(4*k.digits)))
+}
+
+// Sorted yields the keys of the indexes below count, by group and then in key order, in one
+// buffer that it reuses. It holds 8 bytes of memory per key.
+func (k Keys) Sorted(count uint64, groups int, groupOf func(key []byte) int) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		buffer, numbers := make([]byte, 0, k.size), make([][]uint64, groups)
+		for index := range count {
+			x := scatter(index, uint(4*k.digits))
+			g := groupOf(k.format(buffer, x))
+			numbers[g] = append(numbers[g], x)
+		}
+		for _, group := range numbers {
+			slices.Sort(group)
+			for _, x := range group {
+				if !yield(k.format(buffer, x)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (k Keys) format(b []byte, x uint64) []byte {
 	for shift := 4 * (k.digits - 1); shift >= 0; shift -= 4 {
 		b = append(b, "0123456789abcdef"[x>>shift&15])
 	}

@@ -231,3 +231,22 @@ func distribution(t *testing.T, name string, n uint64) workload.Distribution {
 	}
 	return d
 }
+
+func TestSortedYieldsTheSameKeysInOrder(t *testing.T) {
+	const count = 1000
+	for _, size := range []int{3, 16, 40} {
+		keys, _ := workload.NewKeys(size, count)
+		var got, want []string
+		for key := range keys.Sorted(count, 2, func(key []byte) int { return int(key[2] % 2) }) {
+			got = append(got, string(key))
+		}
+		for index := range uint64(count) {
+			want = append(want, string(keys.Key(index)))
+		}
+		slices.Sort(want)
+		slices.SortStableFunc(want, func(a, b string) int { return int(a[2]%2) - int(b[2]%2) })
+		if !slices.Equal(got, want) {
+			t.Errorf("keys of %d B differ", size)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,8 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 		return nil, errors.New("nothing to measure: build the binaries with make build")
 	}
 	begin := time.Now()
-	b := &bench{Config: c, clock: newClock(begin, c.Budget, c.Rounds, all), cells: map[cellKey]*result.Cell{}}
-	if least := b.clock.least(); least > c.Budget {
+	b := &bench{Config: c, clock: newClock(begin, c.Budget, c.Rounds, all), cells: map[Load]*result.Cell{}}
+	if least := b.clock.least(); c.Window == 0 && least > c.Budget {
 		return nil, fmt.Errorf("%v is too short: %s of %s would take %v at least", c.Budget, plural.Of(c.Rounds, "round"), plural.Of(len(all), "contender"), least)
 	}
 	b.out = &result.Bench{
@@ -38,6 +39,11 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	for round := range c.Rounds {
 		for i := range all {
 			if err := b.measure(ctx, round, all[(round+i)%len(all)]); err != nil {
+				return nil, err
+			}
+		}
+		if c.AfterRound != nil {
+			if err := c.AfterRound(b.out); err != nil {
 				return nil, err
 			}
 		}
@@ -52,7 +58,7 @@ type bench struct {
 	Config
 	clock *clock
 	out   *result.Bench
-	cells map[cellKey]*result.Cell
+	cells map[Load]*result.Cell
 }
 
 // initCells makes an empty cell for each job, in the order of the report.
@@ -76,7 +82,7 @@ func (b *bench) measure(ctx context.Context, round int, one contender) error {
 	defer running.Stop()
 	b.clock.starts--
 	for i, j := range one.jobs() {
-		r, err := b.job(ctx, running, j, i == 0)
+		r, err := b.job(ctx, running, j, i == 0 && !b.NoFill)
 		b.clock.jobs--
 		if errors.Is(err, errNotServed) {
 			b.note("%s was not measured: this build does not serve its protocol.", j.system)
@@ -85,6 +91,7 @@ func (b *bench) measure(ctx context.Context, round int, one contender) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", j, err)
 		}
+		r.LogBytes = running.LogBytes()
 		cell := b.cells[j.key()]
 		cell.Rounds = append(cell.Rounds, r)
 		fmt.Fprintf(b.Out, "  %-48s %8.0f ops/s  %6.1f us/op  p50 %6.2f ms  p99 %6.2f ms\n", j,
@@ -126,7 +133,7 @@ func (b *bench) job(ctx context.Context, on *cluster.Cluster, j job, fill bool) 
 	l, err := load.New(load.Config{
 		Target: j.target, Connections: connections, Servers: on.Processes,
 		Mix: j.work, Keys: b.Keys, KeyBytes: b.KeyBytes, ValueBytes: b.ValueBytes,
-		Callers: j.callers, Warmup: warmup, Duration: b.clock.window(time.Now()),
+		Callers: j.callers, Warmup: warmup, Duration: cmp.Or(b.Window, b.clock.window(time.Now())),
 	})
 	if err != nil {
 		return nil, err

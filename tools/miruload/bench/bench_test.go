@@ -78,7 +78,7 @@ func TestOnlyTheSelectionIsMeasured(t *testing.T) {
 
 // initCells must give every job a cell of its own, or rounds of two loads would mix.
 func TestEveryLoadHasItsCell(t *testing.T) {
-	b := &bench{out: &result.Bench{}, cells: map[cellKey]*result.Cell{}}
+	b := &bench{out: &result.Bench{}, cells: map[Load]*result.Cell{}}
 	all := contenders(Config{})
 	b.initCells(all)
 	jobs := 0
@@ -139,5 +139,16 @@ func TestARunWithoutResponsesMeetsNoTarget(t *testing.T) {
 				t.Errorf("%+v", v)
 			}
 		}
+	}
+}
+
+func TestNamedLoadsStartOnlyTheirContenders(t *testing.T) {
+	c := Config{BinDir: "/nowhere", Etcd: "true", Redis: "true", Oxia: "/nowhere/oxia", Loads: []Load{{EtcdLeader, Put, 1}, {Oxia, Get, Many}}}
+	all, missing := c.chosen()
+	if len(all) != 1 || len(missing) != 1 || !strings.HasPrefix(missing[0], "oxia was not measured") {
+		t.Fatalf("chosen %v, missing %q", all, missing)
+	}
+	if jobs := all[0].jobs(); len(jobs) != 1 || jobs[0].key() != c.Loads[0] || !jobs[0].first {
+		t.Errorf("jobs %v", jobs)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
 // Config says what to compare, and how long that may take.
@@ -21,6 +23,16 @@ type Config struct {
 	// Etcd and Redis are the peers' servers. One that is not there is left out,
 	// and the report says so.
 	Etcd, Redis string
+	// Oxia is a further peer's server. Empty means none.
+	Oxia string
+	// Loads replaces the usual loads. A contender without any is not started.
+	Loads []Load
+	// Window, if set, is how long each load is measured, whatever the budget.
+	Window time.Duration
+	// NoFill starts the loads on empty stores.
+	NoFill bool
+	// AfterRound, if set, receives the results so far.
+	AfterRound func(*result.Bench) error
 	// Only names the contenders to measure. Empty means all.
 	Only []string
 	// Budget bounds the whole. Default 15 minutes.
@@ -82,10 +94,11 @@ func (c Config) chosen() (all []contender, missing []string) {
 	binaries := map[string]string{
 		"miruvor": filepath.Join(c.BinDir, "miructl"), "miruvor-settings": filepath.Join(c.BinDir, "miructl"),
 		"base": filepath.Join(c.Beside, "miructl"),
-		"etcd": c.Etcd, "redis-everysec": c.Redis, "redis-always": c.Redis,
+		"etcd": c.Etcd, "redis-everysec": c.Redis, "redis-always": c.Redis, "oxia": c.Oxia,
 	}
 	for _, one := range contenders(c) {
-		if len(c.Only) > 0 && !slices.Contains(c.Only, one.name) {
+		one.loads = c.Loads
+		if len(one.jobs()) == 0 || len(c.Only) > 0 && !slices.Contains(c.Only, one.name) {
 			continue
 		}
 		if _, err := exec.LookPath(binaries[one.name]); err != nil {

@@ -20,6 +20,8 @@ const (
 	EtcdLeader    = "etcd, leader alone"
 	RedisEverysec = "Redis SET+WAIT 1, everysec"
 	RedisAlways   = "Redis SET+WAIT 1, always"
+	Oxia          = "Oxia, batches of 5 ms"
+	OxiaUnbatched = "Oxia, no batches"
 	BaseStream    = "Base, Go client"
 	BaseUnary     = "Base, unary gRPC"
 )
@@ -41,6 +43,7 @@ type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
 	ways  []variant
+	loads []Load // of all contenders; empty means the usual ones
 }
 
 // variant is one client configuration.
@@ -94,6 +97,16 @@ func contenders(c Config) []contender {
 			ways:  []variant{{system: RedisAlways, target: "redis", connections: 1, wait: 1, works: []string{Put}}},
 		},
 	}
+	if c.Oxia != "" {
+		all = append(all, contender{
+			name:  "oxia",
+			start: func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Oxia(ctx, c.Oxia) },
+			ways: []variant{
+				{system: Oxia, target: "oxia", connections: 1, works: []string{Put, Get}},
+				{system: OxiaUnbatched, target: "oxia-unbatched", connections: 1, works: []string{Put, Get}},
+			},
+		})
+	}
 	if c.Beside != "" {
 		all = append(all, build("base", c.Beside, BaseStream, BaseUnary))
 	}
@@ -142,17 +155,26 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 }
 
 // key identifies a job.
-func (j job) key() cellKey { return cellKey{j.system, j.work, j.callers} }
+func (j job) key() Load { return Load{j.system, j.work, j.callers} }
 
-type cellKey struct {
-	system, work string
-	callers      int
+// Load names one cell of a bench.
+type Load struct {
+	System, Work string
+	Callers      int
 }
 
 // jobs lists what is measured of a contender, in order.
 func (c contender) jobs() []job {
 	var all []job
 	for _, w := range c.ways {
+		if len(c.loads) > 0 {
+			for _, l := range c.loads {
+				if l.System == w.system {
+					all = append(all, job{w, l.Work, l.Callers})
+				}
+			}
+			continue
+		}
 		for _, work := range w.works {
 			for _, callers := range []int{Few, Many} {
 				all = append(all, job{w, work, callers})

@@ -55,6 +55,7 @@ type run struct {
 	cluster *cluster.Cluster
 	watcher *watcher
 	phases  []span
+	seed    uint64 // of the last reads
 
 	loading  time.Duration
 	loadCost float64       // server CPU us per key
@@ -82,7 +83,7 @@ func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	return load.Config{
 		Target: "miruvor", Connections: []target.KV{kv}, Servers: ready.Processes(),
 		Mix: "get", Keys: r.Keys, KeyBytes: r.KeyBytes, ValueBytes: r.ValueBytes, Callers: r.Callers,
-		Warmup: -1, Duration: r.Window,
+		Warmup: -1, Duration: r.Window, Seed: r.seed,
 		Filled: func(n int) { r.watcher.loaded.Add(uint64(n)) },
 	}
 }
@@ -106,13 +107,17 @@ func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error
 }
 
 func (r *run) load(ctx context.Context) error {
+	return r.loadBy(ctx, func(ctx context.Context, l *load.Load) error { return l.Fill(ctx) })
+}
+
+func (r *run) loadBy(ctx context.Context, fill func(context.Context, *load.Load) error) error {
 	return r.with(ctx, func(l *load.Load, ready cluster.Ready) error {
 		before, err := usage.Take(ready.Processes())
 		if err != nil {
 			return err
 		}
 		begin := time.Now()
-		if err := l.Fill(ctx); err != nil {
+		if err := fill(ctx, l); err != nil {
 			return err
 		}
 		r.loading = time.Since(begin)
@@ -191,8 +196,9 @@ func (r *run) answered(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// read reads keys at random. Caches are cold: the stores have just started.
+// read reads keys at random. Each call draws other keys, or it would find them cached.
 func (r *run) read(ctx context.Context) error {
+	r.seed++
 	return r.with(ctx, func(l *load.Load, _ cluster.Ready) (err error) {
 		if r.reads, err = l.Run(ctx); err != nil {
 			return err

@@ -62,6 +62,10 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"failover": {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
 		"big":      {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
 		"scan":     {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
+		"targets": {[]string{
+			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",
+			"--keys=1000", "--deletions=2000", "--few-keys=1000", "--many-keys=20000",
+		}, "get, 20,000 keys, page cache dropped"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -52,6 +52,14 @@ func study(ctx context.Context, out io.Writer, files string, binDir *string, how
 	if err != nil {
 		return err
 	}
+	if err := writeStudy(files, s); err != nil {
+		return err
+	}
+	report.Study(out, s)
+	return wroteReports(out, files)
+}
+
+func writeStudy(files string, s *result.Study) error {
 	if err := os.MkdirAll(filepath.Dir(files), 0o755); err != nil {
 		return err
 	}
@@ -61,9 +69,5 @@ func study(ctx context.Context, out io.Writer, files string, binDir *string, how
 	if err := writeReport(files+".md", s, report.StudyMarkdown); err != nil {
 		return err
 	}
-	if err := writeReport(files+".html", s, report.StudyHTML); err != nil {
-		return err
-	}
-	report.Study(out, s)
-	return wroteReports(out, files)
+	return writeReport(files+".html", s, report.StudyHTML)
 }

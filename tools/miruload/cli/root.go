@@ -68,6 +68,6 @@ func newRoot(began *bool) *cobra.Command {
 		},
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
-	root.AddCommand(newRun(), newBench(), newCompare(), newFailover(), newSweep(), newBig(), newScan(), newScripts())
+	root.AddCommand(newRun(), newBench(), newCompare(), newFailover(), newSweep(), newBig(), newScan(), newScripts(), newTargets())
 	return root
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net"
 	"path/filepath"
 
 	"github.com/redis/go-redis/v9"
@@ -60,11 +59,9 @@ func (c *Cluster) AddRouter(ctx context.Context, binDir string) (string, error) 
 	client := redis.NewClient(&redis.Options{Addr: addr})
 	defer client.Close()
 	return addr, c.await(ctx, func(ctx context.Context) error {
-		conn, err := net.Dial("tcp", addr) // the client would log its failure
-		if err != nil {
+		if err := listening(addr); err != nil { // the client would log its failure
 			return err
 		}
-		conn.Close()
 		return client.Ping(ctx).Err()
 	})
 }

@@ -29,6 +29,7 @@ type ReadyStore struct {
 	ID      uint64 `json:"id"`
 	PID     int    `json:"pid"`
 	DataDir string `json:"data_dir"`
+	LogDir  string `json:"log_dir"`
 	Command string `json:"command"`
 }
 

@@ -24,11 +24,19 @@ import (
 
 // Run starts a cluster of three stores, measures the failovers, and stops it.
 func Run(ctx context.Context, c Config) (*result.Study, error) {
+	began := time.Now()
+	r, err := runRounds(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return r.study(began), nil
+}
+
+func runRounds(ctx context.Context, c Config) (*run, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	began := time.Now()
 	victim, err := cluster.Miruvor(ctx, c.BinDir)
 	if err != nil {
 		return nil, err
@@ -48,7 +56,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		fmt.Fprintf(c.Out, "round %d of %d: store %v led %s, back after %v at the latest, %s\n",
 			n+1, c.Rounds, one.store, plural.Of(len(one.away), "shard"), one.longest().Round(time.Millisecond), plural.Of(one.failures(), "error"))
 	}
-	return r.study(began), nil
+	return r, nil
 }
 
 // run holds the state of Run.

@@ -41,6 +41,11 @@ func (l *Load) Fill(ctx context.Context) error {
 	return group.Wait()
 }
 
+// FirstValue returns the value that Fill writes for an index.
+func (l *Load) FirstValue(index uint64) []byte {
+	return stamp{l.shared.run, index, 1}.value(l.config.ValueBytes)
+}
+
 func batchOf(kv target.KV) int {
 	if f, ok := kv.(target.Filler); ok {
 		return f.FillBatch()

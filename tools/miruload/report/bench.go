@@ -154,7 +154,7 @@ func preamble(b *result.Bench) []string {
 		lines = append(lines, fmt.Sprintf("%s of %d B with values of %d B, chosen %s, closed loop.",
 			keys(l.Keys), l.KeyBytes, l.ValueBytes, l.Distribution))
 	}
-	if others >= noisyPercent {
+	if others >= NoisyPercent {
 		lines = append(lines, fmt.Sprintf("The machine was not idle: in the worst window others took %.0f %% of a core. "+
 			"Throughput and latency are unreliable, and so is CPU per operation, because a slower server batches differently.", others))
 	}

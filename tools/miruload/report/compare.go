@@ -81,7 +81,7 @@ func caveats(from, to *result.Bench) []string {
 func noisy(b *result.Bench) bool {
 	for _, c := range b.Cells {
 		for _, r := range c.Rounds {
-			if r.OtherCPUPercent >= noisyPercent && len(r.Servers) > 0 {
+			if r.OtherCPUPercent >= NoisyPercent && len(r.Servers) > 0 {
 				return true
 			}
 		}

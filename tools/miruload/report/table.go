@@ -84,7 +84,7 @@ func remarks(r *result.Run) []string {
 	if r.Unsent > 0 {
 		say("%s due and never sent, and the wait counts as latency: take more callers, or a lower rate", plural.Choose(r.Unsent, "was", "were"))
 	}
-	if r.OtherCPUPercent >= noisyPercent && len(r.Servers) > 0 {
+	if r.OtherCPUPercent >= NoisyPercent && len(r.Servers) > 0 {
 		say("others took %.0f %% of a core meanwhile: trust no throughput or latency here", r.OtherCPUPercent)
 	}
 	all = append(all, r.Notes...)
@@ -97,9 +97,9 @@ func remarks(r *result.Run) []string {
 	return all
 }
 
-// noisyPercent is the use of one core by other processes that makes a run unreliable. It
+// NoisyPercent is the use of one core by other processes that makes a run unreliable. It
 // applies only if the servers' pids are known.
-const noisyPercent = 20
+const NoisyPercent = 20
 
 // grid is a table without lines. Its columns hold numbers from the given one
 // on.

@@ -31,6 +31,8 @@ type Run struct {
 	Timeline    []Interval         `json:"timeline"`
 
 	Servers []Server `json:"servers,omitempty"`
+	// LogBytes is the size of Miruvor's Raft logs after a load of a bench.
+	LogBytes int64 `json:"log_bytes,omitempty"`
 	// CPUPerOp sums the servers by kind; "total" is all of them. It is absent if the servers' pids
 	// are unknown.
 	CPUPerOp       map[string]float64 `json:"cpu_us_per_op,omitempty"`

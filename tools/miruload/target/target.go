@@ -45,7 +45,7 @@ type Options struct {
 	Credentials credentials.TransportCredentials
 	// TLS is for Redis and HTTP what Credentials is for gRPC.
 	TLS *tls.Config
-	// Login is not sent to etcd.
+	// Login is not sent to etcd or Oxia.
 	Login access.Credentials
 	// Callers is how many goroutines will use the connection.
 	Callers int
@@ -56,12 +56,14 @@ type Options struct {
 type opener func(context.Context, Options) (KV, error)
 
 var openers = map[string]opener{
-	"miruvor":       openStream,
-	"miruvor-http":  openHTTP,
-	"miruvor-redis": openRedis,
-	"miruvor-unary": openUnary,
-	"etcd":          openEtcd,
-	"redis":         openRedis,
+	"miruvor":        openStream,
+	"miruvor-http":   openHTTP,
+	"miruvor-redis":  openRedis,
+	"miruvor-unary":  openUnary,
+	"etcd":           openEtcd,
+	"oxia":           oxiaOpener(oxiaLinger),
+	"oxia-unbatched": oxiaOpener(0),
+	"redis":          openRedis,
 }
 
 // Names lists the targets.

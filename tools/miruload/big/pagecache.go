@@ -1,6 +1,8 @@
 package big
 
 import (
+	"context"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +14,21 @@ import (
 // because dirty pages cannot be evicted.
 func dropPageCache(dir string) error {
 	unix.Sync()
+	return eachFile(dir, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
+}
+
+// warmPageCache reads the files below a directory, as many as it can before ctx ends.
+func warmPageCache(ctx context.Context, dir string) error {
+	return eachFile(dir, func(f *os.File) error {
+		if ctx.Err() != nil {
+			return fs.SkipAll
+		}
+		_, err := io.Copy(io.Discard, f)
+		return err
+	})
+}
+
+func eachFile(dir string, do func(*os.File) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -21,6 +38,6 @@ func dropPageCache(dir string) error {
 			return nil // it was compacted away
 		}
 		defer f.Close()
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+		return do(f)
 	})
 }

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/scorecard"
+)
+
+func newTargets() *cobra.Command {
+	c := scorecard.Defaults()
+	var dir string
+	cmd := &cobra.Command{
+		Use:   "targets",
+		Short: "Measure every performance target, and show which are met",
+		Long: `Compares Miruvor with etcd, Redis and Oxia, then measures large values, a scan
+after deletions, failovers and reads from disk. The report is rewritten as rows
+arrive. Rows of a peer whose server is not found are skipped. The row "disk"
+needs 22 GiB in the directory for temporary files (TMPDIR).`,
+		Args: cobra.MatchAll(cobra.NoArgs, func(*cobra.Command, []string) error { return c.Validate() }),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			files := filepath.Join(dir, "targets")
+			c.Out = cmd.ErrOrStderr()
+			c.Save = func(s *result.Study) error { return writeStudy(files, s) }
+			var failed error // the other rows are still printed
+			err := study(cmd.Context(), cmd.OutOrStdout(), files, &c.BinDir, func(ctx context.Context) (s *result.Study, _ error) {
+				s, failed = scorecard.Run(ctx, c)
+				return s, nil
+			})
+			return errors.Join(failed, err)
+		},
+	}
+	s := cmd.Flags()
+	s.StringVar(&dir, "dir", "bench", "`directory` that the report is written to")
+	s.StringVar(&c.BinDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
+	s.StringVar(&c.Etcd, "etcd", c.Etcd, "etcd's server `binary`")
+	s.StringVar(&c.Redis, "redis", c.Redis, "Redis's server `binary`")
+	s.StringVar(&c.Oxia, "oxia", c.Oxia, "Oxia's `binary`")
+	s.StringSliceVar(&c.Only, "only", nil, "measure only these rows: "+strings.Join(scorecard.Names(), ", "))
+	s.IntVar(&c.Rounds, "rounds", c.Rounds, "how often each load is measured")
+	s.DurationVar(&c.Window, "window", c.Window, "how long each load is measured")
+	s.Uint64Var(&c.Keys, "keys", c.Keys, "keys for the comparisons with peers")
+	s.Uint64Var(&c.ManyKeys, "many-keys", c.ManyKeys, "keys for the reads from disk")
+	s.Uint64Var(&c.FewKeys, "few-keys", c.FewKeys, "keys for the reads that those are compared with")
+	s.IntVar(&c.Deletions, "deletions", c.Deletions, "keys deleted at the start of a range")
+	s.IntVar(&c.Kills, "kills", c.Kills, "number of failovers")
+	return cmd
+}

@@ -1,0 +1,23 @@
+package cluster
+
+import (
+	"io/fs"
+	"path/filepath"
+	"syscall"
+)
+
+// LogBytes is the space that the stores' Raft logs take. On tmpfs that is memory beside the
+// resident size of the processes. It is 0 for a peer.
+func (c *Cluster) LogBytes() (sum int64) {
+	ready, _ := c.Ready() // a peer has no ready file
+	for _, s := range ready.Stores {
+		_ = filepath.WalkDir(s.LogDir, func(path string, _ fs.DirEntry, _ error) error {
+			var stat syscall.Stat_t
+			if syscall.Stat(path, &stat) == nil { // files come and go
+				sum += stat.Blocks * 512
+			}
+			return nil
+		})
+	}
+	return sum
+}

@@ -1,0 +1,111 @@
+package scorecard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// row is one line of the table.
+type row struct {
+	name, work, against string
+	target              float64 // bounds the ratio; 0 is none
+	atLeast             bool
+
+	ours, theirs string
+	ratio        result.Spread
+	errors       bool   // some operations failed
+	instead      string // replaces the verdict
+	notes        []string
+}
+
+// quantity is what a row compares.
+type quantity struct {
+	of   result.Metric
+	unit string
+}
+
+const mib = 1 << 20
+
+var (
+	cpu        = quantity{result.CPUPerOp, "us/op"}
+	throughput = quantity{result.OpsPerSecond, "puts/s"}
+	latency    = quantity{result.P50, "us"}
+	resident   = quantity{func(r *result.Run) float64 { return result.Memory(r) / mib }, "MiB"}
+	withLogs   = quantity{func(r *result.Run) float64 { return (result.Memory(r) + float64(r.LogBytes)) / mib }, "MiB"}
+)
+
+// compare fills in the figures. A cell that is nil was not measured.
+func (r row) compare(q quantity, ours, theirs *result.Cell) row {
+	r.ours = r.figure(q, ours)
+	r.theirs = r.figure(q, theirs)
+	if ours == nil || theirs == nil {
+		r.instead = "skipped"
+		return r
+	}
+	r.ratio = ours.Ratio(q.of, theirs, q.of)
+	return r
+}
+
+// figure returns the median of a cell, and notes what makes it doubtful.
+func (r *row) figure(q quantity, c *result.Cell) string {
+	if c == nil {
+		return ""
+	}
+	for i, one := range c.Rounds {
+		note := func(format string, args ...any) {
+			load := fmt.Sprintf("%s, %s by %d, round %d: ", cmp.Or(c.System, r.name), one.Load.Mix, one.Load.Callers, i+1)
+			r.notes = append(r.notes, load+fmt.Sprintf(format, args...))
+		}
+		for _, reason := range slices.Sorted(maps.Keys(one.Errors)) {
+			note("%d failed: %s.", one.Errors[reason], reason)
+		}
+		if one.Missing > 0 {
+			note("%d found no key.", one.Missing)
+		}
+		if one.OtherCPUPercent >= report.NoisyPercent {
+			note("other processes took %.0f %% of a core.", one.OtherCPUPercent)
+		}
+		r.errors = r.errors || len(one.Errors) > 0 || one.Missing > 0
+	}
+	return report.Figure(c.Of(q.of).Median) + " " + q.unit
+}
+
+func (r row) verdict() string {
+	verdict := "missed"
+	switch median := r.ratio.Median; {
+	case r.instead != "":
+		return r.instead
+	case r.ratio.Min <= 0: // a round without responses has no cost
+		return "failed"
+	case r.target == 0:
+		verdict = "no target"
+	case r.atLeast && median >= r.target, !r.atLeast && median <= r.target:
+		verdict = "met"
+	}
+	if r.errors {
+		verdict += ", with errors"
+	}
+	return verdict
+}
+
+func (r row) cells() []string {
+	ratio, target := report.Figure(r.ratio.Median), "-"
+	if r.ratio.Min != r.ratio.Max {
+		ratio += fmt.Sprintf(" (%s to %s)", report.Figure(r.ratio.Min), report.Figure(r.ratio.Max))
+	}
+	switch {
+	case r.atLeast:
+		target = fmt.Sprintf(">= %g", r.target)
+	case r.target > 0:
+		target = fmt.Sprintf("<= %g", r.target)
+	}
+	return []string{r.name, r.work, r.against, cmp.Or(r.ours, "-"), cmp.Or(r.theirs, "-"), ratio, target, r.verdict()}
+}
+
+func (r row) String() string { return strings.Join(r.cells(), " | ") }
