@@ -31,7 +31,7 @@ var neighbours = map[string][]string{
 	"shard/engine/mem": {"shard/engine"},
 	"shard/raftlog":    {"shard/engine"},
 
-	"kvnode/rocks": {"kvnode/rocks/wal"},
+	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
 	"router/resp": {"router/optimistic", "router/pubsub", "router/guard", "router/script"},

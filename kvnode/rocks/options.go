@@ -1,6 +1,10 @@
 package rocks
 
-import "github.com/linxGnu/grocksdb"
+import (
+	"github.com/linxGnu/grocksdb"
+
+	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
+)
 
 // options are the RocksDB objects that the database reads as long as it lives.
 type options struct {
@@ -14,7 +18,7 @@ type options struct {
 
 func newOptions(c Config) *options {
 	o := &options{
-		db:     grocksdb.NewDefaultOptions(),
+		db:     memtable.NewOptions(),
 		tables: grocksdb.NewDefaultBlockBasedTableOptions(),
 		cache:  grocksdb.NewLRUCache(c.BlockCacheBytes),
 		read:   grocksdb.NewDefaultReadOptions(),

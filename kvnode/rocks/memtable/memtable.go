@@ -1,0 +1,36 @@
+// Package memtable replaces the skip list in RocksDB's memtables.
+//
+// A skip list keeps its entries in order, so each write searches it: some 25 comparisons, most
+// of them cache misses. But only scans and flushes need the order. Here a write appends its
+// entry and updates one slot of a hash table, which serves gets (hashindex.h). An iterator
+// sorts the entries that were added since the last one (runs.h).
+//
+// Nothing that RocksDB stores depends on this, so a database opens with either memtable.
+//
+// Requirements: the bytewise comparator, and no tailing or refreshed iterators, because an
+// iterator sees only the entries that preceded it.
+package memtable
+
+/*
+#cgo CXXFLAGS: -std=c++17 -Wall
+#cgo LDFLAGS: -lrocksdb
+const char *miruvor_register_memtable(void);
+*/
+import "C"
+
+import (
+	"sync"
+
+	"github.com/linxGnu/grocksdb"
+
+	"github.com/miruvor/miruvor/internal/invariant"
+)
+
+var register = sync.OnceValue(func() string { return C.GoString(C.miruvor_register_memtable()) })
+
+// NewOptions returns RocksDB's default options with this memtable. Destroy them after use.
+func NewOptions() *grocksdb.Options {
+	o, err := grocksdb.GetOptionsFromString(nil, "memtable_factory="+register())
+	invariant.NoError(err, "select the memtable")
+	return o
+}
