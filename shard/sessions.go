@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -72,14 +71,7 @@ type sessionClient struct {
 	answered uint64 // it will not ask about lower sequences
 	last     uint64 // the greatest first_sent that it used
 	latest   *slot  // the record that holds answered and last
-	kept     map[uint64]storedOutcome
-	order    sequences // all of kept, and perhaps some that were evicted
-}
-
-type storedOutcome struct {
-	slot      *slot
-	firstSent uint64
-	from, to  int // in slot.data
+	kept     storedOutcomes
 }
 
 // slot is the record of one entry.
@@ -105,7 +97,7 @@ func newSessions(l sessionLimits) sessions {
 func (s *sessions) lookup(of *command.Session, now uint64) (out Outcome, known bool) {
 	c := s.clients[of.Client]
 	if c != nil {
-		if k, ok := c.kept[of.Sequence]; ok {
+		if k := c.kept.find(of.Sequence); k != nil {
 			return parseOutcome(k.slot.data[k.from:k.to]), true
 		}
 		if of.Sequence < c.answered {
@@ -137,7 +129,7 @@ func (s *sessions) record(of *command.Session, out *Outcome, index, now uint64) 
 func (s *sessions) insert(at *slot, e *sessionEntry) {
 	c := s.clients[e.client]
 	if c == nil {
-		c = &sessionClient{kept: map[uint64]storedOutcome{}}
+		c = &sessionClient{}
 		s.clients[e.client] = c
 	}
 	if c.latest != at {
@@ -150,8 +142,7 @@ func (s *sessions) insert(at *slot, e *sessionEntry) {
 	if e.sequence < c.answered {
 		return
 	}
-	c.kept[e.sequence] = storedOutcome{slot: at, firstSent: e.firstSent, from: e.from, to: e.to}
-	c.remember(e.sequence)
+	c.kept.set(storedOutcome{sequence: e.sequence, slot: at, firstSent: e.firstSent, from: e.from, to: e.to})
 	at.made = append(at.made, sequenceOf{e.client, e.sequence})
 	at.refs++
 	s.outcomes++
@@ -162,62 +153,19 @@ func (s *sessions) insert(at *slot, e *sessionEntry) {
 // answered drops the outcomes that a client has acknowledged.
 func (s *sessions) answered(c *sessionClient, below uint64) {
 	c.answered = max(c.answered, below)
-	for len(c.order) > 0 && c.order[0] < c.answered {
-		s.drop(c, c.order.pop())
+	for len(c.kept) > 0 && c.kept[0].sequence < c.answered {
+		s.drop(c, 0)
 	}
 }
 
-// drop removes an outcome.
-func (s *sessions) drop(c *sessionClient, sequence uint64) {
-	k, ok := c.kept[sequence]
-	if !ok {
-		return
-	}
-	delete(c.kept, sequence)
+// drop removes the outcome at a position.
+func (s *sessions) drop(c *sessionClient, position int) {
+	k := c.kept.remove(position)
 	s.outcomes--
 	s.bytes -= k.to - k.from
 	k.slot.bytes -= k.to - k.from
 	s.unref(k.slot)
 }
-
-// remember pushes a sequence on the client's heap.
-func (c *sessionClient) remember(sequence uint64) {
-	if len(c.order) > 2*len(c.kept)+64 {
-		c.order = c.order[:0]
-		for q := range c.kept { // map order is harmless: the heap sorts
-			if q != sequence {
-				c.order.push(q)
-			}
-		}
-	}
-	c.order.push(sequence)
-}
-
-// sequences is a min-heap.
-type sequences []uint64
-
-func (h *sequences) push(sequence uint64) {
-	*h = append(*h, sequence)
-	heap.Fix(h, len(*h)-1)
-}
-
-func (h *sequences) pop() uint64 {
-	least, last := (*h)[0], len(*h)-1
-	(*h)[0] = (*h)[last]
-	if *h = (*h)[:last]; last > 0 {
-		heap.Fix(h, 0)
-	}
-	return least
-}
-
-// Len, Less, Swap, Push and Pop are for container/heap.
-func (h *sequences) Len() int           { return len(*h) }
-func (h *sequences) Less(i, j int) bool { return (*h)[i] < (*h)[j] }
-func (h *sequences) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-
-// Push and Pop would allocate; push and pop take their place.
-func (h *sequences) Push(any) { panic("a sequence enters by push") }
-func (h *sequences) Pop() any { panic("a sequence leaves by pop") }
 
 // unref releases one reference to a slot.
 func (s *sessions) unref(at *slot) {
@@ -301,8 +249,10 @@ func (s *sessions) stripOne(at *slot) {
 	}
 	at.data = bare.data
 	for _, m := range at.made {
-		if c := s.clients[m.client]; c != nil && c.kept[m.sequence].slot == at {
-			c.kept[m.sequence] = storedOutcome{slot: at, firstSent: c.kept[m.sequence].firstSent}
+		if c := s.clients[m.client]; c != nil {
+			if k := c.kept.find(m.sequence); k != nil && k.slot == at {
+				k.from, k.to = 0, 0
+			}
 		}
 	}
 	s.bytes -= at.bytes
@@ -319,9 +269,9 @@ func (s *sessions) evict(at *slot) {
 		if c == nil {
 			continue
 		}
-		if k, ok := c.kept[m.sequence]; ok && k.slot == at {
+		if k := c.kept.find(m.sequence); k != nil && k.slot == at {
 			s.raiseFloor(k.firstSent)
-			s.drop(c, m.sequence)
+			s.drop(c, c.kept.search(m.sequence))
 		}
 	}
 	for _, m := range at.made {

@@ -1,0 +1,57 @@
+package shard
+
+import (
+	"slices"
+	"sort"
+)
+
+// storedOutcome locates the outcome of one write of a session.
+type storedOutcome struct {
+	sequence  uint64
+	slot      *slot
+	firstSent uint64
+	from, to  int // in slot.data
+}
+
+// storedOutcomes are those of one client, by ascending sequence. Almost all enter at the end
+// and leave at the front, which makes a slice cheaper than a map.
+type storedOutcomes []storedOutcome
+
+// search returns the position of the first outcome at or above a sequence.
+func (o *storedOutcomes) search(sequence uint64) int {
+	all := *o
+	if len(all) == 0 || all[len(all)-1].sequence < sequence {
+		return len(all)
+	}
+	return sort.Search(len(all), func(i int) bool { return all[i].sequence >= sequence })
+}
+
+// find returns the outcome of a sequence, or nil. It is valid until the next change.
+func (o *storedOutcomes) find(sequence uint64) *storedOutcome {
+	if at := o.search(sequence); at < len(*o) && (*o)[at].sequence == sequence {
+		return &(*o)[at]
+	}
+	return nil
+}
+
+// set adds or replaces an outcome.
+func (o *storedOutcomes) set(k storedOutcome) {
+	if found := o.find(k.sequence); found != nil {
+		*found = k
+		return
+	}
+	*o = slices.Insert(*o, o.search(k.sequence), k)
+}
+
+// remove removes and returns the outcome at a position.
+func (o *storedOutcomes) remove(at int) storedOutcome {
+	all, removed := *o, (*o)[at]
+	if at >= len(all)/2 {
+		*o = slices.Delete(all, at, at+1)
+		return removed
+	}
+	copy(all[1:], all[:at])
+	all[0] = storedOutcome{}
+	*o = all[1:]
+	return removed
+}
