@@ -15,7 +15,7 @@ type applyQueue struct {
 }
 
 const (
-	maxDeferredRuns  = 16        // per replica
+	maxDeferredRuns  = 64        // per replica
 	maxDeferredBytes = 1 << 20   // per worker
 	maxUrgentBytes   = 256 << 10 // of a run that may pass others
 )

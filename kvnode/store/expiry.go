@@ -51,8 +51,8 @@ func (e *expiryAwaited) handle(w *worker) {
 		r.refuse(w.store.noReplica(r.shard()))
 		return
 	}
-	r.proposal = shard.Proposal{Command: command.Command{Kind: command.Tick}, Done: expiryProposalDone, Owner: r}
-	h.replica.Propose(&r.proposal)
+	r.proposal = &shard.Proposal{Command: command.Command{Kind: command.Tick}, Done: expiryProposalDone, Owner: r}
+	h.replica.Propose(r.proposal)
 	w.touch(h)
 }
 

@@ -23,7 +23,7 @@ type Request struct {
 	bytes    int64
 	deadline uint64 // in ms of the store's Elapsed; 0: none
 	store    *Store
-	proposal shard.Proposal
+	proposal *shard.Proposal // apart, because it is larger than all that a read needs
 	read     shard.Read
 	// found is the result of a read, held until its lease is checked.
 	found *kvpb.Response
@@ -87,7 +87,7 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
 	}
-	r.proposal = shard.Proposal{Command: c, Deadline: r.deadline, Done: writeDone, Owner: r}
+	r.proposal = &shard.Proposal{Command: c, Deadline: r.deadline, Done: writeDone, Owner: r}
 	return nil
 }
 

@@ -179,7 +179,7 @@ func (w *worker) handleRequests(requests []*Request) {
 		if r.isRead() {
 			w.read(h, r)
 		} else {
-			h.replica.Propose(&r.proposal)
+			h.replica.Propose(r.proposal)
 		}
 		w.touch(h)
 	}
@@ -205,7 +205,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkStamp(r); d != nil {
 		return d
 	}
-	if d := r.prepare(); d != nil {
+	if d := r.prepare(); d != nil || r.isRead() {
 		return d
 	}
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
