@@ -12,7 +12,8 @@
 package memtable
 
 /*
-#cgo CXXFLAGS: -std=c++17 -Wall
+// Release builds of RocksDB, such as that of `make rocksdb`, export no type information.
+#cgo CXXFLAGS: -std=c++17 -Wall -fno-rtti
 #cgo LDFLAGS: -lrocksdb
 const char *miruvor_register_memtable(void);
 */
