@@ -15,7 +15,7 @@ import (
 
 // Targets for the 99th percentile over all shards.
 const (
-	wantedKilled  = 1500 * time.Millisecond
+	wantedKilled  = time.Second
 	wantedPlanned = 50 * time.Millisecond
 )
 
