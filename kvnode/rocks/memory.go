@@ -7,9 +7,9 @@ import (
 )
 
 // Environment returns the malloc settings for RocksDB, as name=value. They must be set before
-// the process starts. They save about 5 % of the CPU of a put (scripts/bench-runtime).
+// the process starts. scripts/bench-runtime measures what they save.
 //
-// Each write searches a memtable's skip list, which is spread over much memory: huge pages
+// Writes and flushes access memtables at random, over much memory: huge pages
 // reduce TLB misses. Memtables are allocated and freed often: retaining freed memory avoids
 // page faults, and works only with few arenas.
 func Environment() []string {
