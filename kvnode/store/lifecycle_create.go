@@ -239,7 +239,6 @@ func (e *created) handle(w *worker) {
 		return
 	}
 	h := &replicaHandle{shard: id.Shard, row: e.row, view: e.view, rejoinReason: e.rejoinReason, damage: e.damage, maxVote: e.maxVote}
-	h.appliedIndex.Store(e.state.Applied.Index)
 	h.machine = shard.NewMachine(id.Shard, id.Peer, e.machineView, e.state, e.conf)
 	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.store.config.Raft)
 	invariant.NoError(err, "start a new replica")
@@ -267,7 +266,7 @@ func (e *created) abandon() {
 
 // addReplica makes the worker drive a replica.
 func (w *worker) addReplica(h *replicaHandle) {
-	h.level.raise(h.machine.State().Level)
+	h.publishApplied(h.machine.State(), h.machine.NextDue())
 	w.store.NoteClusterLevel(h.level.load())
 	w.replicas[h.shard] = h
 	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *replicaHandle, id ident.ShardID) int {

@@ -162,8 +162,6 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	case !slices.Contains(conf.Members(), id.Peer):
 		h.rejoinReason = "it lost its log, and the store restarted before it had rejoined"
 	}
-	h.appliedIndex.Store(state.Applied.Index)
-	h.time.Store(state.Time)
 	return h, nil
 }
 

@@ -173,6 +173,24 @@ func TestStoreThatMissedRecoveryGetsASnapshot(t *testing.T) {
 	c.expect(10)
 }
 
+// Only one store starts the generation, so it applies no entry that would tell it the time.
+func TestRecoveredReplicaServesStaleReadsAtOnce(t *testing.T) {
+	c := newCluster(t, 1)
+	c.write(1)
+	promised := c.formation(2, 1, c.seal(1, 1, 1, 2, 3))
+	source := ident.StoreID(promised.Formation.Source)
+	c.eventually("the source runs", func() bool {
+		c.order(source, promised, &pdpb.Form{})
+		return c.report(source).GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING
+	})
+	c.generation = promised.Generation
+	get := getCall("key0")
+	get.GetGet().Stale = &kvpb.Stale{MaxAgeMs: 3_600_000}
+	if answer := c.call(source, 1, get); !answer.GetGet().GetFound() {
+		t.Errorf("a stale read returns %v", answer)
+	}
+}
+
 func TestUnsealRestartsTheReplica(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
