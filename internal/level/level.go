@@ -20,9 +20,13 @@ const (
 	Replicated Level = 2
 	// Transactions adds the Txn command, and users and roles.
 	Transactions Level = 3
+	// Split adds the commands that split a shard.
+	Split Level = 4
+	// Watch adds the history of changes that watches read.
+	Watch Level = 5
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Transactions
+	Newest = Watch
 )
 
 // Of reads a level from a message or a record. A process that reports none

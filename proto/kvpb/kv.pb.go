@@ -4491,7 +4491,9 @@ type ErrorDetail struct {
 	// The epoch the store knows, with EPOCH_STALE.
 	Epoch *metapb.Epoch `protobuf:"bytes,9,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The store's time, since 1970, with CLOCK_SKEW and SESSION_EXPIRED.
-	NowMs         uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	NowMs uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	// With EPOCH_STALE from a shard that has split: the shards that replace it, by ascending range.
+	Successors    []*Successor `protobuf:"bytes,11,rep,name=successors,proto3" json:"successors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4594,6 +4596,82 @@ func (x *ErrorDetail) GetNowMs() uint64 {
 		return x.NowMs
 	}
 	return 0
+}
+
+func (x *ErrorDetail) GetSuccessors() []*Successor {
+	if x != nil {
+		return x.Successors
+	}
+	return nil
+}
+
+// Successor is the route to a shard that has replaced a part of another one.
+type Successor struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Range         *metapb.HashRange      `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Epoch         *metapb.Epoch          `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Peers         []*metapb.Peer         `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Successor) Reset() {
+	*x = Successor{}
+	mi := &file_kvpb_kv_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Successor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Successor) ProtoMessage() {}
+
+func (x *Successor) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Successor.ProtoReflect.Descriptor instead.
+func (*Successor) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Successor) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Successor) GetRange() *metapb.HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *Successor) GetEpoch() *metapb.Epoch {
+	if x != nil {
+		return x.Epoch
+	}
+	return nil
+}
+
+func (x *Successor) GetPeers() []*metapb.Peer {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
 }
 
 var File_kvpb_kv_proto protoreflect.FileDescriptor
@@ -4893,7 +4971,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xdd\x02\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\x97\x03\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -4905,7 +4983,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06leader\x18\b \x01(\v2\x19.miruvor.kv.v1.LeaderHintR\x06leader\x12,\n" +
 	"\x05epoch\x18\t \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12\x15\n" +
 	"\x06now_ms\x18\n" +
-	" \x01(\x04R\x05nowMs*\xa6\x01\n" +
+	" \x01(\x04R\x05nowMs\x128\n" +
+	"\n" +
+	"successors\x18\v \x03(\v2\x18.miruvor.kv.v1.SuccessorR\n" +
+	"successors\"\xae\x01\n" +
+	"\tSuccessor\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12,\n" +
+	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
+	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers*\xa6\x01\n" +
 	"\n" +
 	"ExpireWhen\x12\x1b\n" +
 	"\x17EXPIRE_WHEN_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -4981,7 +5067,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(Kind)(0),                      // 1: miruvor.kv.v1.Kind
@@ -5036,7 +5122,10 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*Responses)(nil),              // 50: miruvor.kv.v1.Responses
 	(*LeaderHint)(nil),             // 51: miruvor.kv.v1.LeaderHint
 	(*ErrorDetail)(nil),            // 52: miruvor.kv.v1.ErrorDetail
-	(*metapb.Epoch)(nil),           // 53: miruvor.meta.v1.Epoch
+	(*Successor)(nil),              // 53: miruvor.kv.v1.Successor
+	(*metapb.Epoch)(nil),           // 54: miruvor.meta.v1.Epoch
+	(*metapb.HashRange)(nil),       // 55: miruvor.meta.v1.HashRange
+	(*metapb.Peer)(nil),            // 56: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	5,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
@@ -5098,7 +5187,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	45,  // 56: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	5,   // 57: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	6,   // 58: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	53,  // 59: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	54,  // 59: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
 	46,  // 60: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
 	7,   // 61: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
 	9,   // 62: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
@@ -5133,42 +5222,46 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	1,   // 91: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
 	2,   // 92: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
 	51,  // 93: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	53,  // 94: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	7,   // 95: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	9,   // 96: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	11,  // 97: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	13,  // 98: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	15,  // 99: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	17,  // 100: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	19,  // 101: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	21,  // 102: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	23,  // 103: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	30,  // 104: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	34,  // 105: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	37,  // 106: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	39,  // 107: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	49,  // 108: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	49,  // 109: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	8,   // 110: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	10,  // 111: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	12,  // 112: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	14,  // 113: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	16,  // 114: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	18,  // 115: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	20,  // 116: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	22,  // 117: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	24,  // 118: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	31,  // 119: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	36,  // 120: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	38,  // 121: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	40,  // 122: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	50,  // 123: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	50,  // 124: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	110, // [110:125] is the sub-list for method output_type
-	95,  // [95:110] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	54,  // 94: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	53,  // 95: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	55,  // 96: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	54,  // 97: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	56,  // 98: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	7,   // 99: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	9,   // 100: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	11,  // 101: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	13,  // 102: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	15,  // 103: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	17,  // 104: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	19,  // 105: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	21,  // 106: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	23,  // 107: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	30,  // 108: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	34,  // 109: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	37,  // 110: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	39,  // 111: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	49,  // 112: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	49,  // 113: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	8,   // 114: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	10,  // 115: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	12,  // 116: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	14,  // 117: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	16,  // 118: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	18,  // 119: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	20,  // 120: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	22,  // 121: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	24,  // 122: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	31,  // 123: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	36,  // 124: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	38,  // 125: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	40,  // 126: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	50,  // 127: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	50,  // 128: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	114, // [114:129] is the sub-list for method output_type
+	99,  // [99:114] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -5259,7 +5352,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

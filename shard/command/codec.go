@@ -35,7 +35,7 @@ import (
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the newest format.
-	Format = 4
+	Format = 6
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
