@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
 
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/simulator/sim"
@@ -30,6 +31,8 @@ func main() {
 		c.From = rand.Uint64N(1 << 48)
 		fmt.Fprintf(c.Out, "seeds from %d\n", c.From)
 	}
+	// A run holds a few MiB and allocates hundreds; by default collecting takes a fifth of its time.
+	debug.SetGCPercent(1000)
 	if err := c.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "simulator:", err)
 		os.Exit(1)

@@ -125,7 +125,7 @@ func (w *World) healAndCheck() {
 		if w.quorumLoss() {
 			limit += recoveryTimeout
 		}
-		if !w.until(limit, func() bool { return w.pd.newest().unsettled() == "" }) {
+		if !w.poll(limit, func() bool { return w.pd.newest().unsettled() == "" }) {
 			w.fail("%s, %v after the last fault", w.pd.newest().unsettled(), limit)
 		}
 	}

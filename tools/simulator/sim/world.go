@@ -99,6 +99,23 @@ func (w *World) until(limit Time, holds func() bool) bool {
 	return false
 }
 
+// poll is until for a condition that is costly and stays true: it tests it only every
+// pollInterval, not after each event.
+func (w *World) poll(limit Time, holds func() bool) bool {
+	const pollInterval = 10 * millisecond
+	end := w.now + limit
+	for w.failure == "" {
+		if holds() {
+			return true
+		}
+		if w.now >= end {
+			return false
+		}
+		w.advance(min(pollInterval, end-w.now))
+	}
+	return false
+}
+
 // advance runs the events of the next d.
 func (w *World) advance(d Time) { w.until(d, nil) }
 
