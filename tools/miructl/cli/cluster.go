@@ -9,7 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -50,57 +50,10 @@ func newForgetRouter(e *env) *cobra.Command {
 	}
 }
 
-type clusterView struct {
-	Cluster               string       `json:"cluster"`
-	Phase                 string       `json:"phase"`
-	PDLeader              string       `json:"pd_leader"`
-	PDs                   []string     `json:"pds"`
-	Routers               []routerView `json:"routers"`
-	StoresUp              uint32       `json:"stores_up"`
-	StoresTotal           uint32       `json:"stores_total"`
-	InitialStores         uint32       `json:"initial_stores"`
-	StoresReported        uint32       `json:"stores_reported"`
-	ReplicationFactor     uint32       `json:"replication_factor"`
-	ReplicasWanted        uint32       `json:"replicas_wanted"`
-	ShardsTotal           uint32       `json:"shards_total"`
-	ShardsWithLeader      uint32       `json:"shards_with_leader"`
-	ShardsFullyReplicated uint32       `json:"shards_fully_replicated"`
-	Level                 levelView    `json:"feature_level"`
-	settledView
-	Findings []string `json:"findings"`
-}
-
-type routerView struct {
-	GRPC    string `json:"grpc"`
-	Redis   string `json:"redis,omitempty"`
-	HTTP    string `json:"http,omitempty"`
-	Metrics string `json:"metrics,omitempty"`
-}
+type clusterView adminview.Cluster
 
 func viewCluster(a *pdpb.ClusterStatusResponse) clusterView {
-	v := clusterView{
-		Cluster:               ident.ClusterID(a.Cluster).String(),
-		Phase:                 a.Phase,
-		PDLeader:              a.PdLeader,
-		PDs:                   list(a.Pds),
-		Routers:               []routerView{},
-		StoresUp:              a.StoresUp,
-		StoresTotal:           a.StoresTotal,
-		StoresReported:        a.StoresReported,
-		InitialStores:         a.Settings.GetInitialStores(),
-		ReplicationFactor:     a.Settings.GetReplicationFactor(),
-		ReplicasWanted:        a.ReplicasWanted,
-		ShardsTotal:           a.ShardsTotal,
-		ShardsWithLeader:      a.ShardsWithLeader,
-		ShardsFullyReplicated: a.ShardsFullyReplicated,
-		Level:                 viewLevel(a),
-		settledView:           viewSettled(a.Settings),
-		Findings:              list(a.Findings),
-	}
-	for _, r := range a.Routers {
-		v.Routers = append(v.Routers, routerView{r.GrpcAddr, r.RedisAddr, r.HttpAddr, r.MetricsAddr})
-	}
-	return v
+	return clusterView(adminview.ClusterOf(a))
 }
 
 // list replaces nil by an empty list, so that JSON has [] and not null.
@@ -115,15 +68,15 @@ func (v clusterView) show(out io.Writer) {
 		{"placement drivers", strings.Join(v.PDs, ", "), "leader " + v.PDLeader},
 	}
 	for _, r := range v.Routers {
-		rows = append(rows, table.Row{"router", r.GRPC, r.others()})
+		rows = append(rows, table.Row{"router", r.GRPC, otherAddresses(r)})
 	}
 	if len(v.Routers) == 0 {
 		rows = append(rows, table.Row{"routers", "none", ""})
 	}
-	if hint := v.Level.hint(); hint != "" {
+	if hint := levelView(v.Level).hint(); hint != "" {
 		rows = append(rows, table.Row{"feature level", fmt.Sprint(v.Level.Level), hint})
 	}
-	rows = append(rows, v.settledRows()...)
+	rows = append(rows, settledRows(v.Settled)...)
 	grid(out, nil, rows)
 	fmt.Fprintln(out)
 	if len(v.Findings) == 0 {
@@ -149,7 +102,7 @@ func (v clusterView) missing() string {
 	return fmt.Sprintf("waiting for %d more before the first shards are made", v.InitialStores-v.StoresTotal)
 }
 
-func (r routerView) others() string {
+func otherAddresses(r adminview.Router) string {
 	var words []string
 	for _, w := range [][2]string{{"redis", r.Redis}, {"http", r.HTTP}, {"metrics", r.Metrics}} {
 		if w[1] != "" {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -30,7 +30,7 @@ func newLevel(e *env) *cobra.Command {
 					return e.explain(err)
 				}
 				if status.Level == nil {
-					return refusal{errors.New("the feature level cannot be raised: " + oldDriver(status))}
+					return refusal{errors.New("the feature level cannot be raised: " + adminview.OldDriver(status))}
 				}
 				if err := pd.Placement().RaiseLevel(ctx); err != nil {
 					return e.explain(err)
@@ -51,36 +51,9 @@ func (e *env) showLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Cl
 	return e.show(cmd, view, view.show)
 }
 
-type levelView struct {
-	Level level.Level `json:"level"`
-	// Newest is the higher of the leading placement driver's and miructl's.
-	Newest       level.Level `json:"newest_level"`
-	CanRollBack  bool        `json:"can_roll_back"`
-	Blockers     []string    `json:"blockers"`
-	RaiseInS     uint32      `json:"raise_in_seconds"`
-	ShardsBehind uint32      `json:"shards_behind"`
-}
+type levelView adminview.Level
 
-func viewLevel(status *pdpb.ClusterStatusResponse) levelView {
-	l := status.GetLevel()
-	driver := level.Of(l.GetNewestLevel())
-	v := levelView{
-		Level: level.Of(l.GetLevel()), Newest: max(driver, level.Newest), Blockers: []string{},
-		RaiseInS: uint32(l.GetRaiseInMs() / 1000), ShardsBehind: l.GetShardsBehind(),
-	}
-	v.CanRollBack = v.Level < v.Newest
-	if v.CanRollBack && driver == v.Level {
-		v.Blockers = append(v.Blockers, oldDriver(status))
-	}
-	for _, b := range l.GetBlockers() {
-		v.Blockers = append(v.Blockers, b.What+": "+b.Todo)
-	}
-	return v
-}
-
-func oldDriver(status *pdpb.ClusterStatusResponse) string {
-	return fmt.Sprintf("placement driver %s supports only level %d: upgrade it", status.PdLeader, level.Of(status.GetLevel().GetNewestLevel()))
-}
+func viewLevel(a *pdpb.ClusterStatusResponse) levelView { return levelView(adminview.LevelOf(a)) }
 
 func (v levelView) show(out io.Writer) {
 	fmt.Fprintf(out, "feature level %d (newest: %d)\n", v.Level, v.Newest)

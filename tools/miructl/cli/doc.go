@@ -2,7 +2,8 @@
 //
 // A command asks the cluster, turns the answer into a view, a plain struct whose
 // JSON names are documented in docs/reference/cli.md, and shows it as a table, as JSON or
-// as YAML. What runs a cluster lives in tools/miructl/playground, the text form
+// as YAML. The views that the console shows too are in internal/adminview.
+// What runs a cluster lives in tools/miructl/playground, the text form
 // of records in tools/miructl/kvtext.
 //
 // A command's flags, view and table are in the file of its name, such as user.go or kv_scan.go,

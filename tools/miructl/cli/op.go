@@ -10,6 +10,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -101,7 +102,7 @@ func watchOps(e *env) *cobra.Command {
 					ended[op.Number] = true
 				}
 				for _, d := range answer.Drains {
-					if now := viewDrain(d).text(); shown[^d.Store] != now {
+					if now := drainView(adminview.DrainOf(d)).text(); shown[^d.Store] != now {
 						shown[^d.Store] = now
 						fmt.Fprintln(cmd.OutOrStdout(), now)
 					}
@@ -122,76 +123,18 @@ func draining(all []*pdpb.Drain) bool {
 	return false
 }
 
-type operatorsView struct {
-	Running []operatorView `json:"running"`
-	History []operatorView `json:"history,omitempty"`
-	Wishes  []wishView     `json:"wishes"`
-	Drains  []drainView    `json:"drains"`
-}
-
-type operatorView struct {
-	Number     uint64   `json:"number"`
-	Shard      uint64   `json:"shard"`
-	By         string   `json:"by"`
-	Why        string   `json:"why"`
-	From       string   `json:"from"`
-	To         string   `json:"to"`
-	Steps      []string `json:"steps"`
-	Step       uint32   `json:"step,omitempty"`
-	Waits      string   `json:"waits,omitempty"`
-	Began      string   `json:"began,omitempty"`
-	Ended      string   `json:"ended,omitempty"`
-	Outcome    string   `json:"outcome,omitempty"`
-	BytesDone  uint64   `json:"bytes_done"`
-	BytesTotal uint64   `json:"bytes_total"`
-	BytesRate  uint64   `json:"bytes_per_second"`
-	LeftMs     uint64   `json:"left_ms"`
-	Statement  []string `json:"statement,omitempty"`
-	DryRun     bool     `json:"dry_run,omitempty"`
-
-	took time.Duration
-}
-
-type wishView struct {
-	Shard  uint64 `json:"shard"`
-	Action string `json:"action"`
-	From   uint64 `json:"from"`
-	To     uint64 `json:"to"`
-	Since  string `json:"since"`
-}
-
-type drainView struct {
-	Store        uint64 `json:"store"`
-	ReplicasLeft uint32 `json:"replicas_left"`
-	BytesLeft    uint64 `json:"bytes_left"`
-	LeftMs       uint64 `json:"left_ms"`
-	Empty        bool   `json:"empty"`
-}
+type (
+	operatorsView adminview.Operations
+	operatorView  adminview.Operation
+	wishView      adminview.AdminRequest
+	drainView     adminview.Drain
+)
 
 func viewOperators(a *pdpb.ListOperatorsResponse) operatorsView {
-	v := operatorsView{Running: []operatorView{}, Wishes: []wishView{}, Drains: []drainView{}}
-	for _, op := range a.Running {
-		v.Running = append(v.Running, viewOperator(op))
-	}
-	for _, op := range a.History {
-		v.History = append(v.History, viewOperator(op))
-	}
-	for _, w := range a.Wishes {
-		v.Wishes = append(v.Wishes, viewWish(w))
-	}
-	for _, d := range a.Drains {
-		v.Drains = append(v.Drains, viewDrain(d))
-	}
-	return v
+	return operatorsView(adminview.OperationsOf(a))
 }
 
-func viewWish(w *pdpb.Wish) wishView {
-	action := pdpb.ShardAction_SHARD_ACTION_MOVE
-	if w.Action != 0 {
-		action = w.Action
-	}
-	return wishView{w.Shard, enumText(action.String(), "SHARD_ACTION_"), w.From, w.To, clock(w.SinceMs)}
-}
+func viewOperator(op *pdpb.Operator) operatorView { return operatorView(adminview.OperationOf(op)) }
 
 func (w wishView) text() string {
 	text := fmt.Sprintf("requested at %s: shard %d: %s", w.Since, w.Shard, w.Action)
@@ -204,29 +147,6 @@ func (w wishView) text() string {
 	return text
 }
 
-func viewOperator(op *pdpb.Operator) operatorView {
-	v := operatorView{
-		Number: op.Number, Shard: op.Shard, By: op.By, Why: op.Why, From: op.From, To: op.To, Steps: list(op.Steps),
-		Step: op.Step, Waits: op.Waits, Began: clock(op.BeganMs), Ended: clock(op.EndedMs), Outcome: op.Outcome,
-		BytesDone: op.BytesDone, BytesTotal: op.BytesTotal, BytesRate: op.BytesRate, LeftMs: op.LeftMs,
-	}
-	if op.EndedMs > 0 {
-		v.took = time.Duration(op.EndedMs-op.BeganMs) * time.Millisecond
-	}
-	return v
-}
-
-func viewDrain(d *pdpb.Drain) drainView {
-	return drainView{d.Store, d.ReplicasLeft, d.BytesLeft, d.LeftMs, d.Empty}
-}
-
-func clock(ms int64) string {
-	if ms == 0 {
-		return ""
-	}
-	return time.UnixMilli(ms).Format(time.RFC3339)
-}
-
 func (v operatorsView) show(out io.Writer) {
 	if len(v.Running)+len(v.Wishes)+len(v.Drains) == 0 {
 		fmt.Fprintln(out, "Nothing is under way.")
@@ -234,16 +154,16 @@ func (v operatorsView) show(out io.Writer) {
 	}
 	var rows []table.Row
 	for _, op := range v.Running {
-		rows = append(rows, table.Row{op.Number, op.Shard, op.By, op.From, op.To, op.stepText(), op.bytesText(), op.Why})
+		rows = append(rows, table.Row{op.Number, op.Shard, op.By, op.From, op.To, operatorView(op).stepText(), operatorView(op).bytesText(), op.Why})
 	}
 	if len(rows) > 0 {
 		grid(out, table.Row{"op", "shard", "by", "from", "to", "step", "copied", "why"}, rows, "op", "shard")
 	}
 	for _, w := range v.Wishes {
-		fmt.Fprintln(out, w.text())
+		fmt.Fprintln(out, wishView(w).text())
 	}
 	for _, d := range v.Drains {
-		fmt.Fprintln(out, d.text())
+		fmt.Fprintln(out, drainView(d).text())
 	}
 }
 
@@ -307,10 +227,10 @@ func (d drainView) text() string {
 	return text
 }
 
-func printHistory(out io.Writer, history []operatorView) {
+func printHistory(out io.Writer, history []adminview.Operation) {
 	var rows []table.Row
 	for _, op := range history {
-		rows = append(rows, table.Row{op.Number, op.Shard, op.By, op.From, op.To, op.Ended, op.took.Round(100 * time.Millisecond), op.Outcome, strings.TrimSpace(op.Why)})
+		rows = append(rows, table.Row{op.Number, op.Shard, op.By, op.From, op.To, op.Ended, op.Took.Round(100 * time.Millisecond), op.Outcome, strings.TrimSpace(op.Why)})
 	}
 	grid(out, table.Row{"op", "shard", "by", "from", "to", "ended", "took", "outcome", "why"}, rows, "op", "shard", "took")
 }

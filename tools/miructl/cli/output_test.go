@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -11,7 +12,7 @@ func TestYAMLKeepsTypesAndDigits(t *testing.T) {
 	views := map[string]any{
 		"key: \"k\"\nvalue: \"v\"\nversion: 18446744073709551615\nversion_text: \"18446744073709551615\"\n": viewRecord(
 			client.Record{Key: []byte("k"), Value: []byte("v"), Version: 1<<64 - 1}),
-		"term: 9007199254740993\nterm_text: \"9007199254740993\"\nterm_in_generation: 1\n": viewTerm(1<<53 + 1),
+		"term: 9007199254740993\nterm_text: \"9007199254740993\"\nterm_in_generation: 1\n": adminview.TermOf(1<<53 + 1),
 
 		"- 1.0e-7\n- 0.5\n- true\n- []\n": []any{1e-7, 0.5, true, []int{}},
 	}

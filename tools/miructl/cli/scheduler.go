@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -57,7 +58,7 @@ func newScheduler(e *env) *cobra.Command {
 				if err != nil {
 					return e.explain(err)
 				}
-				view := viewWhy(answer)
+				view := whyView(adminview.WhyOf(answer))
 				return e.show(cmd, view, view.show)
 			})
 		},
@@ -146,7 +147,7 @@ type schedulerView struct {
 func viewSchedulers(a *pdpb.ListSchedulersResponse) schedulersView {
 	v := schedulersView{Halted: a.Halted, Schedulers: []schedulerView{}}
 	for _, s := range a.Schedulers {
-		v.Schedulers = append(v.Schedulers, schedulerView{s.Name, s.About, s.Paused, clock(s.PausedUntilMs), s.Running})
+		v.Schedulers = append(v.Schedulers, schedulerView{s.Name, s.About, s.Paused, adminview.Clock(s.PausedUntilMs), s.Running})
 	}
 	return v
 }
@@ -171,33 +172,7 @@ func (v schedulersView) show(out io.Writer) {
 	grid(out, table.Row{"name", "state", "operations", "what for"}, rows, "operations")
 }
 
-type whyView struct {
-	Remarks []remarkView `json:"remarks"`
-}
-
-type remarkView struct {
-	Scheduler  string        `json:"scheduler"`
-	Text       string        `json:"text"`
-	Candidates []verdictView `json:"candidates,omitempty"`
-}
-
-type verdictView struct {
-	Store  uint64 `json:"store"`
-	Filter string `json:"filter,omitempty"`
-	Why    string `json:"why,omitempty"`
-}
-
-func viewWhy(a *pdpb.WhyResponse) whyView {
-	v := whyView{Remarks: []remarkView{}}
-	for _, r := range a.Remarks {
-		remark := remarkView{Scheduler: r.Scheduler, Text: r.Text}
-		for _, c := range r.Candidates {
-			remark.Candidates = append(remark.Candidates, verdictView{c.Store, c.Filter, c.Why})
-		}
-		v.Remarks = append(v.Remarks, remark)
-	}
-	return v
-}
+type whyView adminview.Why
 
 func (v whyView) show(out io.Writer) {
 	last := ""

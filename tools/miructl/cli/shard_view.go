@@ -7,9 +7,8 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
-	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/plural"
-	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -19,50 +18,11 @@ type shardsView struct {
 }
 
 type shardView struct {
-	ID          uint64   `json:"id"`
-	RangeFirst  string   `json:"range_first"`
-	RangeLast   string   `json:"range_last"`
-	Generation  uint32   `json:"generation"`
-	Version     uint64   `json:"version"`
-	Stores      []uint64 `json:"stores"`
-	LeaderStore uint64   `json:"leader_store"` // 0: none known
-	Leader      string   `json:"leader"`
-	termView
-	Keys     uint64        `json:"keys"`
-	Bytes    uint64        `json:"bytes"`
-	Outage   string        `json:"outage,omitempty"` // why it is down
-	Replicas []replicaView `json:"replicas"`
-
+	adminview.Shard
 	hashes partition.Range
 }
 
-type replicaView struct {
-	Store     uint64 `json:"store"`
-	Peer      string `json:"peer"`
-	Role      string `json:"role"`
-	State     string `json:"state"`
-	Reason    string `json:"reason,omitempty"`
-	Connected bool   `json:"connected"`
-	Leads     bool   `json:"leads"`
-	termView
-	Applied     uint64 `json:"applied"`
-	AppliedText uint64 `json:"applied_text,string"`
-	Commit      uint64 `json:"commit"`
-	CommitText  uint64 `json:"commit_text,string"`
-	Keys        uint64 `json:"keys"`
-	Bytes       uint64 `json:"bytes"`
-	LogBytes    uint64 `json:"log_bytes"`
-}
-
-// termView is a Raft term, whose upper half is the generation of the shard.
-type termView struct {
-	Term     uint64 `json:"term"`
-	TermText uint64 `json:"term_text,string"`
-	// TermInGeneration is the lower half, which tables show.
-	TermInGeneration uint32 `json:"term_in_generation"`
-}
-
-func viewTerm(term uint64) termView { return termView{term, term, uint32(term)} }
+func viewShard(s *pdpb.ShardStatus) shardView { return shardView{adminview.ShardOf(s), hashesOf(s)} }
 
 func viewShards(all []*pdpb.ShardStatus) shardsView {
 	v := shardsView{Shards: []shardView{}}
@@ -80,65 +40,9 @@ func (v shardsView) keys() (n int64) {
 	return n
 }
 
-func viewShard(s *pdpb.ShardStatus) shardView {
-	leader := ident.PeerID(s.GetRoute().GetLeader())
-	hashes := hashesOf(s)
-	v := shardView{
-		ID:          s.GetShard().GetId(),
-		RangeFirst:  fmt.Sprintf("%08x", uint32(hashes.First)),
-		RangeLast:   fmt.Sprintf("%08x", uint32(hashes.Last)),
-		Generation:  s.GetShard().GetGeneration(),
-		Version:     s.GetShard().GetVersion(),
-		Stores:      append([]uint64{}, s.GetShard().GetStores()...),
-		LeaderStore: uint64(leader.Store()),
-		Leader:      leader.String(),
-		termView:    viewTerm(s.GetRoute().GetTerm()),
-		Outage:      s.GetOutage(),
-		Replicas:    []replicaView{},
-		hashes:      hashes,
-	}
-	roles := make(map[uint64]metapb.PeerRole)
-	for _, p := range s.GetRoute().GetPeers() {
-		roles[p.Id] = p.Role
-	}
-	for _, status := range s.Replicas {
-		r := status.GetReport()
-		v.Replicas = append(v.Replicas, replicaView{
-			Store:       status.Store,
-			Peer:        ident.PeerID(r.GetPeer()).String(),
-			Role:        enumText(roles[r.GetPeer()].String(), "PEER_ROLE_"),
-			State:       enumText(r.GetState().String(), "REPLICA_STATE_"),
-			Reason:      r.GetReason(),
-			Connected:   status.Connected,
-			Leads:       leader != 0 && r.GetPeer() == uint64(leader),
-			termView:    viewTerm(r.GetTerm()),
-			Applied:     r.GetApplied(),
-			AppliedText: r.GetApplied(),
-			Commit:      r.GetCommit(),
-			CommitText:  r.GetCommit(),
-			Keys:        r.GetKeys(),
-			Bytes:       r.GetBytes(),
-			LogBytes:    r.GetLogBytes(),
-		})
-		if r.GetPeer() == uint64(leader) {
-			v.Keys, v.Bytes = r.GetKeys(), r.GetBytes()
-		}
-	}
-	return v
-}
-
 func hashesOf(s *pdpb.ShardStatus) partition.Range {
 	r := s.GetShard().GetRange()
 	return partition.Range{First: partition.Hash(r.GetFirst()), Last: partition.Hash(r.GetLast())}
-}
-
-// enumText makes "needs snapshot" of REPLICA_STATE_NEEDS_SNAPSHOT.
-func enumText(name, prefix string) string {
-	text := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "_", " "))
-	if text == "unspecified" {
-		return "none"
-	}
-	return text
 }
 
 func (v shardsView) show(out io.Writer) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
+	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -42,7 +43,7 @@ func (s *snapshot) render(shards bool, width int) string {
 // renderStores shortens the bars, then drops the addresses, until the table fits.
 func (s *snapshot) renderStores(stores []storeView, width int) string {
 	stores = slices.DeleteFunc(slices.Clone(stores), func(store storeView) bool {
-		return store.State == stateText(metapb.StoreState_STORE_STATE_REMOVED)
+		return store.State == adminview.StateText(metapb.StoreState_STORE_STATE_REMOVED)
 	})
 	for _, bar := range []uint32{20, 8, 0} {
 		if t := s.storeTable(stores, bar, true); fits(t, width) {
@@ -89,7 +90,7 @@ func renderOperators(v operatorsView, width int) string {
 	}
 	out.Reset()
 	for _, op := range v.Running {
-		fmt.Fprintln(&out, op.progress())
+		fmt.Fprintln(&out, operatorView(op).progress())
 	}
 	if len(v.Wishes)+len(v.Drains) > 0 {
 		operatorsView{Wishes: v.Wishes, Drains: v.Drains}.show(&out)

@@ -1,0 +1,62 @@
+package adminview
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Cluster sums a cluster up.
+type Cluster struct {
+	Cluster               string   `json:"cluster"`
+	Phase                 string   `json:"phase"`
+	PDLeader              string   `json:"pd_leader"`
+	PDs                   []string `json:"pds"`
+	Routers               []Router `json:"routers"`
+	StoresUp              uint32   `json:"stores_up"`
+	StoresTotal           uint32   `json:"stores_total"`
+	InitialStores         uint32   `json:"initial_stores"`
+	StoresReported        uint32   `json:"stores_reported"`
+	ReplicationFactor     uint32   `json:"replication_factor"`
+	ReplicasWanted        uint32   `json:"replicas_wanted"`
+	ShardsTotal           uint32   `json:"shards_total"`
+	ShardsWithLeader      uint32   `json:"shards_with_leader"`
+	ShardsFullyReplicated uint32   `json:"shards_fully_replicated"`
+	Level                 Level    `json:"feature_level"`
+	Settled
+	Findings []string `json:"findings"`
+}
+
+// Router holds the addresses of a router.
+type Router struct {
+	GRPC    string `json:"grpc"`
+	Redis   string `json:"redis,omitempty"`
+	HTTP    string `json:"http,omitempty"`
+	Metrics string `json:"metrics,omitempty"`
+}
+
+// ClusterOf returns the view of a status.
+func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
+	v := Cluster{
+		Cluster:               ident.ClusterID(a.Cluster).String(),
+		Phase:                 a.Phase,
+		PDLeader:              a.PdLeader,
+		PDs:                   list(a.Pds),
+		Routers:               []Router{},
+		StoresUp:              a.StoresUp,
+		StoresTotal:           a.StoresTotal,
+		StoresReported:        a.StoresReported,
+		InitialStores:         a.Settings.GetInitialStores(),
+		ReplicationFactor:     a.Settings.GetReplicationFactor(),
+		ReplicasWanted:        a.ReplicasWanted,
+		ShardsTotal:           a.ShardsTotal,
+		ShardsWithLeader:      a.ShardsWithLeader,
+		ShardsFullyReplicated: a.ShardsFullyReplicated,
+		Level:                 LevelOf(a),
+		Settled:               settledOf(a.Settings),
+		Findings:              list(a.Findings),
+	}
+	for _, r := range a.Routers {
+		v.Routers = append(v.Routers, Router{r.GrpcAddr, r.RedisAddr, r.HttpAddr, r.MetricsAddr})
+	}
+	return v
+}

@@ -1,0 +1,76 @@
+package adminview
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Health states, worst first. Scripts match these values in the JSON output.
+const (
+	Unavailable    = "some keys are unavailable"
+	ActionRequired = "needs a person"
+	Unsettled      = "not settled yet"
+	Healthy        = "healthy"
+)
+
+// Health is the verdict on a cluster, with its reasons.
+type Health struct {
+	Health   string  `json:"health"`
+	Findings []Issue `json:"findings"`
+	// Warnings concern security. They change neither Health nor the exit code.
+	Warnings []Issue `json:"warnings,omitempty"`
+	// Notices concern temporary restrictions, and change neither of them either.
+	Notices []Issue `json:"notices,omitempty"`
+}
+
+// Issue is something that is wrong, and its remedy.
+type Issue struct {
+	What   string `json:"what"`
+	Todo   string `json:"todo"` // empty: nothing, it passes by itself
+	Outage bool   `json:"outage"`
+
+	Kind      string `json:"kind,omitempty"`
+	Store     uint64 `json:"store,omitempty"`
+	FromStore uint64 `json:"from_store,omitempty"`
+	Router    string `json:"router,omitempty"`
+}
+
+// HealthOf judges a cluster by its status.
+func HealthOf(a *pdpb.ClusterStatusResponse) Health {
+	v := Health{Health: Healthy, Findings: issuesOf(a.Details), Warnings: issuesOf(a.Warnings), Notices: issuesOf(a.Notices)}
+	outage, task := false, false
+	for _, d := range a.Details {
+		outage, task = outage || d.Outage, task || d.Todo != ""
+	}
+	switch {
+	case outage:
+		v.Health = Unavailable
+	case task:
+		v.Health = ActionRequired
+	case len(a.Details) > 0 || a.ShardsFullyReplicated < a.ShardsTotal:
+		v.Health = Unsettled
+	}
+	if v.Health == Unsettled && len(a.Details) == 0 {
+		v.Findings = append(v.Findings, Issue{What: fmt.Sprintf("%d of %s at the target of %s; replicas are being added to the others",
+			a.ShardsFullyReplicated, plural.Of(a.ShardsTotal, "shard"), plural.Of(a.ReplicasWanted, "replica"))})
+	}
+	return v
+}
+
+// Title is the verdict as it is shown to users.
+func (h Health) Title() string {
+	if h.Health == ActionRequired {
+		return "action required"
+	}
+	return h.Health
+}
+
+func issuesOf(findings []*pdpb.Finding) []Issue {
+	all := []Issue{}
+	for _, f := range findings {
+		all = append(all, Issue{f.What, f.Todo, f.Outage, f.Kind, f.Store, f.FromStore, f.Router})
+	}
+	return all
+}

@@ -1,0 +1,179 @@
+package adminview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Condition is how close a shard is to an outage.
+type Condition string
+
+// The conditions of a shard, best first.
+const (
+	// Whole: all voters are on stores that report.
+	Whole Condition = "ok"
+	// Degraded: a voter is missing, and a majority remains.
+	Degraded Condition = "degraded"
+	// Electing: a majority remains, and the leader is missing.
+	Electing Condition = "electing"
+	// Down: the shard serves no requests until its stores return or it is recovered.
+	Down Condition = "down"
+)
+
+// Impact tells what the issues of a cluster mean for its clients.
+//
+// A store counts as missing as soon as an issue says so. Its state and the reports of its
+// replicas follow only after store.disconnected-after.
+type Impact struct {
+	shards  []*pdpb.ShardStatus
+	missing map[uint64]bool
+}
+
+// ImpactOf relates the issues in a status to the shards.
+func ImpactOf(status *pdpb.ClusterStatusResponse, shards []*pdpb.ShardStatus) Impact {
+	m := Impact{shards: shards, missing: map[uint64]bool{}}
+	for _, issue := range status.Details {
+		if issue.Kind == pdpb.FindingStoreMissing {
+			m.missing[issue.Store] = true
+		}
+	}
+	return m
+}
+
+// Missing reports whether a store does not report.
+func (m Impact) Missing(store uint64) bool { return m.missing[store] }
+
+// Condition judges one shard.
+func (m Impact) Condition(s *pdpb.ShardStatus) Condition {
+	voters, present, led := m.count(s)
+	switch {
+	case s.Outage != "", voters > 0 && present <= voters/2:
+		return Down
+	case !led:
+		return Electing
+	case present < voters:
+		return Degraded
+	}
+	return Whole
+}
+
+// count returns the voters of a shard, those that are present, and whether one of these leads.
+func (m Impact) count(s *pdpb.ShardStatus) (voters, present int, led bool) {
+	for _, peer := range s.GetRoute().GetPeers() {
+		if peer.Role == metapb.PeerRole_PEER_ROLE_LEARNER {
+			continue
+		}
+		voters++
+		if !m.missing[peer.Store] && !disconnected(s, peer.Store) {
+			present++
+			led = led || peer.Id == s.Route.Leader
+		}
+	}
+	return voters, present, led
+}
+
+func disconnected(s *pdpb.ShardStatus, store uint64) bool {
+	return slices.ContainsFunc(s.Replicas, func(r *pdpb.ReplicaStatus) bool { return r.Store == store && !r.Connected })
+}
+
+// Clients describes what clients get from the whole cluster.
+func (m Impact) Clients() string {
+	if len(m.shards) == 0 {
+		return "The cluster has no shards yet, so it serves no requests."
+	}
+	return m.describe(func(*pdpb.ShardStatus) bool { return true })
+}
+
+// describe sums up the shards that match.
+func (m Impact) describe(matches func(*pdpb.ShardStatus) bool) string {
+	shards := map[Condition]int{}
+	atRisk := 0
+	for _, s := range m.shards {
+		if !matches(s) {
+			continue
+		}
+		condition := m.Condition(s)
+		shards[condition]++
+		if voters, present, _ := m.count(s); condition == Degraded && present-1 <= voters/2 {
+			atRisk++
+		}
+	}
+	of := func(n int) string { return fmt.Sprintf("%d of %s", n, plural.Of(len(m.shards), "shard")) }
+	switch {
+	case shards[Down] == len(m.shards):
+		return "Reads and writes fail for all keys."
+	case shards[Down] > 0:
+		return "Reads and writes fail for the keys of " + of(shards[Down]) + "."
+	case shards[Electing] > 0:
+		return "Requests for the keys of " + of(shards[Electing]) + " wait for an election, and routers retry them."
+	case atRisk > 0:
+		return "Reads and writes continue. " + of(atRisk) + " would stop if one more of their stores failed."
+	case shards[Degraded] > 0:
+		return "Reads and writes continue, with fewer replicas in " + of(shards[Degraded]) + "."
+	}
+	return "Reads and writes are served for all keys."
+}
+
+// Explanation is an issue with its consequence.
+type Explanation struct {
+	Issue
+	// Clients is what the issue means for clients; empty if that is not known.
+	Clients string `json:"clients,omitempty"`
+	// Advice continues Todo.
+	Advice string `json:"advice,omitempty"`
+}
+
+// Explain adds the consequences to issues. Those that require action come first.
+func (m Impact) Explain(issues []Issue) []Explanation {
+	all := []Explanation{}
+	for _, issue := range issues {
+		all = append(all, m.explain(issue))
+	}
+	slices.SortStableFunc(all, func(a, b Explanation) int { return cmp.Compare(urgency(b.Issue), urgency(a.Issue)) })
+	return all
+}
+
+func (m Impact) explain(issue Issue) Explanation {
+	e := Explanation{Issue: issue}
+	switch {
+	case issue.Outage:
+		e.Clients = "Requests for the keys of these shards wait, and fail at their deadline."
+	case issue.Kind == pdpb.FindingStoreMissing:
+		e.Clients = m.ofStore(issue.Store)
+		e.Advice = "If its process has ended, start it with the same command: it catches up by itself. " +
+			"If its disk is lost, start a new store and remove this one."
+	case issue.Kind == pdpb.FindingStoreLink:
+		e.Clients = "A replica that is cut off from its leader does not count, so shards on both stores survive one failure less."
+	case issue.Kind == pdpb.FindingRouterLink:
+		e.Clients = "That router's requests to this store are slower, and fail unless another store relays them."
+	case issue.Kind == pdpb.FindingRouterLost:
+		e.Clients = "If the router has ended, its clients must use another. If it runs, changes of users and quotas do not reach it."
+	}
+	return e
+}
+
+func (m Impact) ofStore(store uint64) string {
+	hosts := func(s *pdpb.ShardStatus) bool {
+		return slices.ContainsFunc(s.GetRoute().GetPeers(), func(p *metapb.Peer) bool { return p.Store == store })
+	}
+	if !slices.ContainsFunc(m.shards, hosts) {
+		return "Clients are not affected: the store has no replicas."
+	}
+	return m.describe(hosts)
+}
+
+func urgency(issue Issue) int {
+	n := 0
+	if issue.Todo != "" {
+		n += 2
+	}
+	if issue.Outage {
+		n++
+	}
+	return n
+}

@@ -1,0 +1,109 @@
+package adminview
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Operations lists the changes of shards and stores that run, wait or have ended.
+type Operations struct {
+	Running []Operation    `json:"running"`
+	History []Operation    `json:"history,omitempty"`
+	Wishes  []AdminRequest `json:"wishes"`
+	Drains  []Drain        `json:"drains"`
+}
+
+// Operation is a change of one shard.
+type Operation struct {
+	Number     uint64   `json:"number"`
+	Shard      uint64   `json:"shard"`
+	By         string   `json:"by"`
+	Why        string   `json:"why"`
+	From       string   `json:"from"`
+	To         string   `json:"to"`
+	Steps      []string `json:"steps"`
+	Step       uint32   `json:"step,omitempty"`
+	Waits      string   `json:"waits,omitempty"`
+	Began      string   `json:"began,omitempty"`
+	Ended      string   `json:"ended,omitempty"`
+	Outcome    string   `json:"outcome,omitempty"`
+	BytesDone  uint64   `json:"bytes_done"`
+	BytesTotal uint64   `json:"bytes_total"`
+	BytesRate  uint64   `json:"bytes_per_second"`
+	LeftMs     uint64   `json:"left_ms"`
+	Statement  []string `json:"statement,omitempty"`
+	DryRun     bool     `json:"dry_run,omitempty"`
+
+	Took time.Duration `json:"-"`
+}
+
+// AdminRequest is an administrator's change of a shard that has not completed.
+type AdminRequest struct {
+	Shard  uint64 `json:"shard"`
+	Action string `json:"action"`
+	From   uint64 `json:"from"`
+	To     uint64 `json:"to"`
+	Since  string `json:"since"`
+}
+
+// Drain is the progress of emptying a store.
+type Drain struct {
+	Store        uint64 `json:"store"`
+	ReplicasLeft uint32 `json:"replicas_left"`
+	BytesLeft    uint64 `json:"bytes_left"`
+	LeftMs       uint64 `json:"left_ms"`
+	Empty        bool   `json:"empty"`
+}
+
+// OperationsOf returns the view of a list of operations.
+func OperationsOf(a *pdpb.ListOperatorsResponse) Operations {
+	v := Operations{Running: []Operation{}, Wishes: []AdminRequest{}, Drains: []Drain{}}
+	for _, op := range a.Running {
+		v.Running = append(v.Running, OperationOf(op))
+	}
+	for _, op := range a.History {
+		v.History = append(v.History, OperationOf(op))
+	}
+	for _, w := range a.Wishes {
+		v.Wishes = append(v.Wishes, adminRequestOf(w))
+	}
+	for _, d := range a.Drains {
+		v.Drains = append(v.Drains, DrainOf(d))
+	}
+	return v
+}
+
+// OperationOf returns the view of an operation.
+func OperationOf(op *pdpb.Operator) Operation {
+	v := Operation{
+		Number: op.Number, Shard: op.Shard, By: op.By, Why: op.Why, From: op.From, To: op.To, Steps: list(op.Steps),
+		Step: op.Step, Waits: op.Waits, Began: Clock(op.BeganMs), Ended: Clock(op.EndedMs), Outcome: op.Outcome,
+		BytesDone: op.BytesDone, BytesTotal: op.BytesTotal, BytesRate: op.BytesRate, LeftMs: op.LeftMs,
+	}
+	if op.EndedMs > 0 {
+		v.Took = time.Duration(op.EndedMs-op.BeganMs) * time.Millisecond
+	}
+	return v
+}
+
+func adminRequestOf(w *pdpb.Wish) AdminRequest {
+	action := pdpb.ShardAction_SHARD_ACTION_MOVE
+	if w.Action != 0 {
+		action = w.Action
+	}
+	return AdminRequest{w.Shard, enumText(action.String(), "SHARD_ACTION_"), w.From, w.To, Clock(w.SinceMs)}
+}
+
+// DrainOf returns the view of a drain.
+func DrainOf(d *pdpb.Drain) Drain {
+	return Drain{d.Store, d.ReplicasLeft, d.BytesLeft, d.LeftMs, d.Empty}
+}
+
+// Clock formats a Unix time in milliseconds. It is empty for zero.
+func Clock(ms int64) string {
+	if ms == 0 {
+		return ""
+	}
+	return time.UnixMilli(ms).Format(time.RFC3339)
+}

@@ -1,0 +1,27 @@
+package adminview
+
+import (
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Settled holds the durability and read settings that are fixed at bootstrap.
+type Settled struct {
+	RaftLog           string `json:"raft_log"`
+	WALSync           string `json:"wal_sync"`
+	WALSyncIntervalMS uint32 `json:"wal_sync_interval_ms,omitempty"` // with "interval" only
+	ReadsLease        bool   `json:"reads_lease"`
+}
+
+func settledOf(s *pdpb.ClusterSettings) Settled {
+	d := s.GetDurability().Settled()
+	v := Settled{
+		RaftLog:    enumText(d.RaftLog.String(), "RAFT_LOG_"),
+		WALSync:    enumText(d.WalSync.String(), "WAL_SYNC_"),
+		ReadsLease: s.GetReads().GetLease(),
+	}
+	if d.WalSync == metapb.WalSync_WAL_SYNC_INTERVAL {
+		v.WALSyncIntervalMS = d.WalSyncIntervalMs
+	}
+	return v
+}

@@ -1,0 +1,37 @@
+package adminview
+
+import (
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Why explains the schedulers' decisions for a shard or a store.
+type Why struct {
+	Remarks []Remark `json:"remarks"`
+}
+
+// Remark is one statement of a scheduler.
+type Remark struct {
+	Scheduler  string    `json:"scheduler"`
+	Text       string    `json:"text"`
+	Candidates []Verdict `json:"candidates,omitempty"`
+}
+
+// Verdict says whether a store is a candidate. Filter is empty if it is.
+type Verdict struct {
+	Store  uint64 `json:"store"`
+	Filter string `json:"filter,omitempty"`
+	Why    string `json:"why,omitempty"`
+}
+
+// WhyOf returns the view of an explanation.
+func WhyOf(a *pdpb.WhyResponse) Why {
+	v := Why{Remarks: []Remark{}}
+	for _, r := range a.Remarks {
+		remark := Remark{Scheduler: r.Scheduler, Text: r.Text}
+		for _, c := range r.Candidates {
+			remark.Candidates = append(remark.Candidates, Verdict{c.Store, c.Filter, c.Why})
+		}
+		v.Remarks = append(v.Remarks, remark)
+	}
+	return v
+}
