@@ -85,6 +85,139 @@ func (ExpireWhen) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{0}
 }
 
+type ChangeKind int32
+
+const (
+	ChangeKind_CHANGE_KIND_UNSPECIFIED ChangeKind = 0
+	ChangeKind_CHANGE_KIND_PUT         ChangeKind = 1
+	ChangeKind_CHANGE_KIND_DELETE      ChangeKind = 2
+	// The record was removed because it had expired.
+	ChangeKind_CHANGE_KIND_EXPIRE ChangeKind = 3
+)
+
+// Enum value maps for ChangeKind.
+var (
+	ChangeKind_name = map[int32]string{
+		0: "CHANGE_KIND_UNSPECIFIED",
+		1: "CHANGE_KIND_PUT",
+		2: "CHANGE_KIND_DELETE",
+		3: "CHANGE_KIND_EXPIRE",
+	}
+	ChangeKind_value = map[string]int32{
+		"CHANGE_KIND_UNSPECIFIED": 0,
+		"CHANGE_KIND_PUT":         1,
+		"CHANGE_KIND_DELETE":      2,
+		"CHANGE_KIND_EXPIRE":      3,
+	}
+)
+
+func (x ChangeKind) Enum() *ChangeKind {
+	p := new(ChangeKind)
+	*p = x
+	return p
+}
+
+func (x ChangeKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[1].Descriptor()
+}
+
+func (ChangeKind) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[1]
+}
+
+func (x ChangeKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeKind.Descriptor instead.
+func (ChangeKind) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{1}
+}
+
+// ChangeCause is the operation that made a change, alone or in a batch or transaction.
+type ChangeCause int32
+
+const (
+	ChangeCause_CHANGE_CAUSE_UNSPECIFIED ChangeCause = 0
+	// No operation: the record is part of the state.
+	ChangeCause_CHANGE_CAUSE_STATE           ChangeCause = 1
+	ChangeCause_CHANGE_CAUSE_PUT             ChangeCause = 2
+	ChangeCause_CHANGE_CAUSE_DELETE          ChangeCause = 3
+	ChangeCause_CHANGE_CAUSE_INCREMENT       ChangeCause = 4
+	ChangeCause_CHANGE_CAUSE_INCREMENT_FLOAT ChangeCause = 5
+	ChangeCause_CHANGE_CAUSE_APPEND          ChangeCause = 6
+	ChangeCause_CHANGE_CAUSE_SET_RANGE       ChangeCause = 7
+	ChangeCause_CHANGE_CAUSE_SET_BIT         ChangeCause = 8
+	// The Expire call, which sets or removes an expiry.
+	ChangeCause_CHANGE_CAUSE_EXPIRE       ChangeCause = 9
+	ChangeCause_CHANGE_CAUSE_DELETE_RANGE ChangeCause = 10
+	// The record's time has passed.
+	ChangeCause_CHANGE_CAUSE_EXPIRED ChangeCause = 11
+)
+
+// Enum value maps for ChangeCause.
+var (
+	ChangeCause_name = map[int32]string{
+		0:  "CHANGE_CAUSE_UNSPECIFIED",
+		1:  "CHANGE_CAUSE_STATE",
+		2:  "CHANGE_CAUSE_PUT",
+		3:  "CHANGE_CAUSE_DELETE",
+		4:  "CHANGE_CAUSE_INCREMENT",
+		5:  "CHANGE_CAUSE_INCREMENT_FLOAT",
+		6:  "CHANGE_CAUSE_APPEND",
+		7:  "CHANGE_CAUSE_SET_RANGE",
+		8:  "CHANGE_CAUSE_SET_BIT",
+		9:  "CHANGE_CAUSE_EXPIRE",
+		10: "CHANGE_CAUSE_DELETE_RANGE",
+		11: "CHANGE_CAUSE_EXPIRED",
+	}
+	ChangeCause_value = map[string]int32{
+		"CHANGE_CAUSE_UNSPECIFIED":     0,
+		"CHANGE_CAUSE_STATE":           1,
+		"CHANGE_CAUSE_PUT":             2,
+		"CHANGE_CAUSE_DELETE":          3,
+		"CHANGE_CAUSE_INCREMENT":       4,
+		"CHANGE_CAUSE_INCREMENT_FLOAT": 5,
+		"CHANGE_CAUSE_APPEND":          6,
+		"CHANGE_CAUSE_SET_RANGE":       7,
+		"CHANGE_CAUSE_SET_BIT":         8,
+		"CHANGE_CAUSE_EXPIRE":          9,
+		"CHANGE_CAUSE_DELETE_RANGE":    10,
+		"CHANGE_CAUSE_EXPIRED":         11,
+	}
+)
+
+func (x ChangeCause) Enum() *ChangeCause {
+	p := new(ChangeCause)
+	*p = x
+	return p
+}
+
+func (x ChangeCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ChangeCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
+}
+
+func (ChangeCause) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[2]
+}
+
+func (x ChangeCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ChangeCause.Descriptor instead.
+func (ChangeCause) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
+}
+
 // Kind says what a failed request may have done.
 type Kind int32
 
@@ -125,11 +258,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[1].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[1]
+	return &file_kvpb_kv_proto_enumTypes[3]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -138,7 +271,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{1}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
 }
 
 type Reason int32
@@ -171,6 +304,8 @@ const (
 	Reason_REASON_CLOCK_SKEW Reason = 17
 	// The replica's state is older than a stale read allows.
 	Reason_REASON_TOO_STALE Reason = 18
+	// The changes that a watch needs next are no longer stored.
+	Reason_REASON_HISTORY_GONE Reason = 19
 	// Leadership moved while the write was in the log.
 	Reason_REASON_LEADERSHIP_LOST Reason = 32
 	// The deadline passed while the write was in flight.
@@ -212,6 +347,7 @@ var (
 		16: "REASON_OVERFLOW",
 		17: "REASON_CLOCK_SKEW",
 		18: "REASON_TOO_STALE",
+		19: "REASON_HISTORY_GONE",
 		32: "REASON_LEADERSHIP_LOST",
 		33: "REASON_DEADLINE_PASSED",
 		34: "REASON_CONNECTION_LOST",
@@ -241,6 +377,7 @@ var (
 		"REASON_OVERFLOW":          16,
 		"REASON_CLOCK_SKEW":        17,
 		"REASON_TOO_STALE":         18,
+		"REASON_HISTORY_GONE":      19,
 		"REASON_LEADERSHIP_LOST":   32,
 		"REASON_DEADLINE_PASSED":   33,
 		"REASON_CONNECTION_LOST":   34,
@@ -263,11 +400,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[2]
+	return &file_kvpb_kv_proto_enumTypes[4]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -276,7 +413,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -3593,6 +3730,498 @@ func (x *DeletePageResponse) GetNext() []byte {
 	return nil
 }
 
+// WatchRequest selects keys by at most one of key, prefix, and start with end. Without any it
+// selects all keys.
+type WatchRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Key    []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Inclusive; empty means from the first key.
+	Start []byte `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
+	// Exclusive; empty means to the last key.
+	End []byte `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
+	// Resumes an earlier watch of the same keys, on any router. Without it the watch begins now.
+	ResumeToken []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	// Sends the present records first. Ignored with a resume_token.
+	WithState     bool `protobuf:"varint,6,opt,name=with_state,json=withState,proto3" json:"with_state,omitempty"`
+	KeysOnly      bool `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchRequest) Reset() {
+	*x = WatchRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchRequest) ProtoMessage() {}
+
+func (x *WatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
+func (*WatchRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *WatchRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetWithState() bool {
+	if x != nil {
+		return x.WithState
+	}
+	return false
+}
+
+func (x *WatchRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
+type WatchResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Resumes exactly after the changes of this message. The first message has one, or with
+	// with_state the one that completes the state. Then one follows within a second of each change,
+	// and about every 20 s without changes.
+	ResumeToken []byte `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	// The state begins with this message: forget all records of the watched keys.
+	StateBegins bool `protobuf:"varint,3,opt,name=state_begins,json=stateBegins,proto3" json:"state_begins,omitempty"`
+	// With this message the changes add up to a state that is no older than the call.
+	StateComplete bool `protobuf:"varint,4,opt,name=state_complete,json=stateComplete,proto3" json:"state_complete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchResponse) Reset() {
+	*x = WatchResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchResponse) ProtoMessage() {}
+
+func (x *WatchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
+func (*WatchResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *WatchResponse) GetChanges() []*Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *WatchResponse) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
+func (x *WatchResponse) GetStateBegins() bool {
+	if x != nil {
+		return x.StateBegins
+	}
+	return false
+}
+
+func (x *WatchResponse) GetStateComplete() bool {
+	if x != nil {
+		return x.StateComplete
+	}
+	return false
+}
+
+// Change is a new record for a key, or its removal.
+type Change struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  ChangeKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=miruvor.kv.v1.ChangeKind" json:"kind,omitempty"`
+	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// Grows with each change of the key, removals included.
+	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// Since 1970; 0 means never.
+	ExpiryMs uint64 `protobuf:"varint,5,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	// The value had more than 256 bytes and is already replaced or removed. A later change follows.
+	ValueOmitted bool        `protobuf:"varint,6,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
+	Cause        ChangeCause `protobuf:"varint,7,opt,name=cause,proto3,enum=miruvor.kv.v1.ChangeCause" json:"cause,omitempty"`
+	// The command gave a TTL or a time of expiry.
+	ExpiryGiven   bool `protobuf:"varint,8,opt,name=expiry_given,json=expiryGiven,proto3" json:"expiry_given,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Change) Reset() {
+	*x = Change{}
+	mi := &file_kvpb_kv_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Change) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Change) ProtoMessage() {}
+
+func (x *Change) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Change.ProtoReflect.Descriptor instead.
+func (*Change) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Change) GetKind() ChangeKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ChangeKind_CHANGE_KIND_UNSPECIFIED
+}
+
+func (x *Change) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Change) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Change) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Change) GetExpiryMs() uint64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
+func (x *Change) GetValueOmitted() bool {
+	if x != nil {
+		return x.ValueOmitted
+	}
+	return false
+}
+
+func (x *Change) GetCause() ChangeCause {
+	if x != nil {
+		return x.Cause
+	}
+	return ChangeCause_CHANGE_CAUSE_UNSPECIFIED
+}
+
+func (x *Change) GetExpiryGiven() bool {
+	if x != nil {
+		return x.ExpiryGiven
+	}
+	return false
+}
+
+// FeedPosition is a point in the changes of a range of hashes.
+type FeedPosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the leader that served it.
+	Generation    uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedPosition) Reset() {
+	*x = FeedPosition{}
+	mi := &file_kvpb_kv_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedPosition) ProtoMessage() {}
+
+func (x *FeedPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
+func (*FeedPosition) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *FeedPosition) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *FeedPosition) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// FeedPageRequest asks a shard's leader for its next changes, and makes the shard record them.
+type FeedPageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent: return only the present position, as a linearizable read.
+	After *FeedPosition `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// Only changes of keys with these hashes. Absent: all.
+	Range *metapb.HashRange `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	// The page closes at the change that reaches this size; at most 1 MiB.
+	MaxBytes uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// How long to wait if there is no change yet: at most 30 s, and half of the request's timeout.
+	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// That of the previous page, which saves a search. A wrong one is harmless.
+	Hint          uint64 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedPageRequest) Reset() {
+	*x = FeedPageRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedPageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedPageRequest) ProtoMessage() {}
+
+func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
+func (*FeedPageRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *FeedPageRequest) GetAfter() *FeedPosition {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *FeedPageRequest) GetRange() *metapb.HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *FeedPageRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *FeedPageRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *FeedPageRequest) GetHint() uint64 {
+	if x != nil {
+		return x.Hint
+	}
+	return 0
+}
+
+type FeedPageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of their versions, encoded as package shard/keys defines.
+	Changes []byte `protobuf:"bytes,1,opt,name=changes,proto3" json:"changes,omitempty"`
+	// No change up to here is left out.
+	Reached *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	Hint    uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// The position lies before this shard began: ask the shard that it was split from.
+	Parent *Successor `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The shard has split, and reached is its end: ask these shards.
+	Successors    []*Successor `protobuf:"bytes,5,rep,name=successors,proto3" json:"successors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedPageResponse) Reset() {
+	*x = FeedPageResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedPageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedPageResponse) ProtoMessage() {}
+
+func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
+func (*FeedPageResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *FeedPageResponse) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *FeedPageResponse) GetReached() *FeedPosition {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *FeedPageResponse) GetHint() uint64 {
+	if x != nil {
+		return x.Hint
+	}
+	return 0
+}
+
+func (x *FeedPageResponse) GetParent() *Successor {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *FeedPageResponse) GetSuccessors() []*Successor {
+	if x != nil {
+		return x.Successors
+	}
+	return nil
+}
+
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
 // unchanged.
 type Session struct {
@@ -3612,7 +4241,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +4253,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +4266,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -3679,7 +4308,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +4320,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +4333,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -3744,6 +4373,7 @@ type Request struct {
 	//	*Request_DeletePage
 	//	*Request_Generic
 	//	*Request_Txn
+	//	*Request_FeedPage
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -3756,7 +4386,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +4398,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +4411,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Request) GetId() uint64 {
@@ -3929,6 +4559,15 @@ func (x *Request) GetTxn() *TxnRequest {
 	return nil
 }
 
+func (x *Request) GetFeedPage() *FeedPageRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_FeedPage); ok {
+			return x.FeedPage
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -3999,6 +4638,10 @@ type Request_Txn struct {
 	Txn *TxnRequest `protobuf:"bytes,18,opt,name=txn,proto3,oneof"`
 }
 
+type Request_FeedPage struct {
+	FeedPage *FeedPageRequest `protobuf:"bytes,19,opt,name=feed_page,json=feedPage,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -4025,6 +4668,8 @@ func (*Request_Generic) isRequest_Call() {}
 
 func (*Request_Txn) isRequest_Call() {}
 
+func (*Request_FeedPage) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -4048,6 +4693,7 @@ type Response struct {
 	//	*Response_DeletePage
 	//	*Response_Generic
 	//	*Response_Txn
+	//	*Response_FeedPage
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4055,7 +4701,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4713,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4726,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Response) GetId() uint64 {
@@ -4230,6 +4876,15 @@ func (x *Response) GetTxn() *TxnResponse {
 	return nil
 }
 
+func (x *Response) GetFeedPage() *FeedPageResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_FeedPage); ok {
+			return x.FeedPage
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -4290,6 +4945,10 @@ type Response_Txn struct {
 	Txn *TxnResponse `protobuf:"bytes,17,opt,name=txn,proto3,oneof"`
 }
 
+type Response_FeedPage struct {
+	FeedPage *FeedPageResponse `protobuf:"bytes,18,opt,name=feed_page,json=feedPage,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -4318,6 +4977,8 @@ func (*Response_Generic) isResponse_Answer() {}
 
 func (*Response_Txn) isResponse_Answer() {}
 
+func (*Response_FeedPage) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -4327,7 +4988,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4339,7 +5000,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4352,7 +5013,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -4371,7 +5032,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +5044,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +5057,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -4420,7 +5081,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +5093,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +5106,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -4500,7 +5161,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +5173,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +5186,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -4618,7 +5279,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4630,7 +5291,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4643,7 +5304,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -4906,7 +5567,49 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"B\n" +
 	"\x12DeletePageResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\rR\adeleted\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\fR\x04next\"\x88\x01\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\"\xbf\x01\n" +
+	"\fWatchRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\fR\x03end\x12!\n" +
+	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\x12\x1d\n" +
+	"\n" +
+	"with_state\x18\x06 \x01(\bR\twithState\x12\x1b\n" +
+	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\"\xad\x01\n" +
+	"\rWatchResponse\x12/\n" +
+	"\achanges\x18\x01 \x03(\v2\x15.miruvor.kv.v1.ChangeR\achanges\x12!\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12!\n" +
+	"\fstate_begins\x18\x03 \x01(\bR\vstateBegins\x12%\n" +
+	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\"\x90\x02\n" +
+	"\x06Change\x12-\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.ChangeKindR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x1b\n" +
+	"\texpiry_ms\x18\x05 \x01(\x04R\bexpiryMs\x12#\n" +
+	"\rvalue_omitted\x18\x06 \x01(\bR\fvalueOmitted\x120\n" +
+	"\x05cause\x18\a \x01(\x0e2\x1a.miruvor.kv.v1.ChangeCauseR\x05cause\x12!\n" +
+	"\fexpiry_given\x18\b \x01(\bR\vexpiryGiven\"H\n" +
+	"\fFeedPosition\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc0\x01\n" +
+	"\x0fFeedPageRequest\x121\n" +
+	"\x05after\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\x05after\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x1b\n" +
+	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x17\n" +
+	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12\x12\n" +
+	"\x04hint\x18\x05 \x01(\x04R\x04hint\"\xe3\x01\n" +
+	"\x10FeedPageResponse\x12\x18\n" +
+	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
+	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\x120\n" +
+	"\x06parent\x18\x04 \x01(\v2\x18.miruvor.kv.v1.SuccessorR\x06parent\x128\n" +
+	"\n" +
+	"successors\x18\x05 \x03(\v2\x18.miruvor.kv.v1.SuccessorR\n" +
+	"successors\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -4914,7 +5617,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xce\a\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x8d\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -4935,10 +5638,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vdelete_page\x18\x0f \x01(\v2 .miruvor.kv.v1.DeletePageRequestH\x00R\n" +
 	"deletePage\x127\n" +
 	"\ageneric\x18\x11 \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\ageneric\x12-\n" +
-	"\x03txn\x18\x12 \x01(\v2\x19.miruvor.kv.v1.TxnRequestH\x00R\x03txn\x120\n" +
+	"\x03txn\x18\x12 \x01(\v2\x19.miruvor.kv.v1.TxnRequestH\x00R\x03txn\x12=\n" +
+	"\tfeed_page\x18\x13 \x01(\v2\x1e.miruvor.kv.v1.FeedPageRequestH\x00R\bfeedPage\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\x86\a\n" +
+	"\x04call\"\xc6\a\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -4958,7 +5662,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vdelete_page\x18\x0f \x01(\v2!.miruvor.kv.v1.DeletePageResponseH\x00R\n" +
 	"deletePage\x128\n" +
 	"\ageneric\x18\x10 \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\ageneric\x12.\n" +
-	"\x03txn\x18\x11 \x01(\v2\x1a.miruvor.kv.v1.TxnResponseH\x00R\x03txnB\b\n" +
+	"\x03txn\x18\x11 \x01(\v2\x1a.miruvor.kv.v1.TxnResponseH\x00R\x03txn\x12>\n" +
+	"\tfeed_page\x18\x12 \x01(\v2\x1f.miruvor.kv.v1.FeedPageResponseH\x00R\bfeedPageB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -4999,13 +5704,33 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x13EXPIRE_WHEN_HAS_ONE\x10\x02\x12\x15\n" +
 	"\x11EXPIRE_WHEN_LATER\x10\x03\x12\x16\n" +
 	"\x12EXPIRE_WHEN_SOONER\x10\x04\x12\x19\n" +
-	"\x15EXPIRE_WHEN_CUT_SHORT\x10\x05*P\n" +
+	"\x15EXPIRE_WHEN_CUT_SHORT\x10\x05*n\n" +
+	"\n" +
+	"ChangeKind\x12\x1b\n" +
+	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fCHANGE_KIND_PUT\x10\x01\x12\x16\n" +
+	"\x12CHANGE_KIND_DELETE\x10\x02\x12\x16\n" +
+	"\x12CHANGE_KIND_EXPIRE\x10\x03*\xd1\x02\n" +
+	"\vChangeCause\x12\x1c\n" +
+	"\x18CHANGE_CAUSE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12CHANGE_CAUSE_STATE\x10\x01\x12\x14\n" +
+	"\x10CHANGE_CAUSE_PUT\x10\x02\x12\x17\n" +
+	"\x13CHANGE_CAUSE_DELETE\x10\x03\x12\x1a\n" +
+	"\x16CHANGE_CAUSE_INCREMENT\x10\x04\x12 \n" +
+	"\x1cCHANGE_CAUSE_INCREMENT_FLOAT\x10\x05\x12\x17\n" +
+	"\x13CHANGE_CAUSE_APPEND\x10\x06\x12\x1a\n" +
+	"\x16CHANGE_CAUSE_SET_RANGE\x10\a\x12\x18\n" +
+	"\x14CHANGE_CAUSE_SET_BIT\x10\b\x12\x17\n" +
+	"\x13CHANGE_CAUSE_EXPIRE\x10\t\x12\x1d\n" +
+	"\x19CHANGE_CAUSE_DELETE_RANGE\x10\n" +
+	"\x12\x18\n" +
+	"\x14CHANGE_CAUSE_EXPIRED\x10\v*P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
 	"\fKIND_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
-	"KIND_FAULT\x10\x03*\x9c\x05\n" +
+	"KIND_FAULT\x10\x03*\xb5\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11REASON_NOT_LEADER\x10\x01\x12\x16\n" +
@@ -5026,7 +5751,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x13REASON_NOT_A_NUMBER\x10\x0f\x12\x13\n" +
 	"\x0fREASON_OVERFLOW\x10\x10\x12\x15\n" +
 	"\x11REASON_CLOCK_SKEW\x10\x11\x12\x14\n" +
-	"\x10REASON_TOO_STALE\x10\x12\x12\x1a\n" +
+	"\x10REASON_TOO_STALE\x10\x12\x12\x17\n" +
+	"\x13REASON_HISTORY_GONE\x10\x13\x12\x1a\n" +
 	"\x16REASON_LEADERSHIP_LOST\x10 \x12\x1a\n" +
 	"\x16REASON_DEADLINE_PASSED\x10!\x12\x1a\n" +
 	"\x16REASON_CONNECTION_LOST\x10\"\x12\x1a\n" +
@@ -5034,7 +5760,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8b\b\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xd1\b\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -5049,7 +5775,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"BatchWrite\x12 .miruvor.kv.v1.BatchWriteRequest\x1a!.miruvor.kv.v1.BatchWriteResponse\x12<\n" +
 	"\x03Txn\x12\x19.miruvor.kv.v1.TxnRequest\x1a\x1a.miruvor.kv.v1.TxnResponse\x12A\n" +
 	"\x04Scan\x12\x1a.miruvor.kv.v1.ScanRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12V\n" +
-	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12?\n" +
+	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12D\n" +
+	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -5066,202 +5793,222 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
-	(Kind)(0),                      // 1: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 2: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 3: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 4: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 5: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 6: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 7: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 8: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 9: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 10: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 11: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 12: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 13: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 14: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 15: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 16: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 17: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 18: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 19: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 20: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 21: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 22: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 23: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 24: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 25: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 26: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 27: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 28: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 29: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 30: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 31: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 32: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 33: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 34: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 35: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 36: miruvor.kv.v1.TxnResponse
-	(*ScanRequest)(nil),            // 37: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 38: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 39: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 40: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 41: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 42: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 43: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 44: miruvor.kv.v1.DeletePageResponse
-	(*Session)(nil),                // 45: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 46: miruvor.kv.v1.Target
-	(*Request)(nil),                // 47: miruvor.kv.v1.Request
-	(*Response)(nil),               // 48: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 49: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 50: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 51: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 52: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 53: miruvor.kv.v1.Successor
-	(*metapb.Epoch)(nil),           // 54: miruvor.meta.v1.Epoch
-	(*metapb.HashRange)(nil),       // 55: miruvor.meta.v1.HashRange
-	(*metapb.Peer)(nil),            // 56: miruvor.meta.v1.Peer
+	(ChangeKind)(0),                // 1: miruvor.kv.v1.ChangeKind
+	(ChangeCause)(0),               // 2: miruvor.kv.v1.ChangeCause
+	(Kind)(0),                      // 3: miruvor.kv.v1.Kind
+	(Reason)(0),                    // 4: miruvor.kv.v1.Reason
+	(*Condition)(nil),              // 5: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                 // 6: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                  // 7: miruvor.kv.v1.Stale
+	(*Record)(nil),                 // 8: miruvor.kv.v1.Record
+	(*GetRequest)(nil),             // 9: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),            // 10: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),             // 11: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),            // 12: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),          // 13: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),         // 14: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),       // 15: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),      // 16: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),  // 17: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil), // 18: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),          // 19: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 20: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),        // 21: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),       // 22: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),          // 23: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),         // 24: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),        // 25: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),       // 26: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),         // 27: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),           // 28: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 29: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 30: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 31: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 32: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 33: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                // 34: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 35: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 36: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 37: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 38: miruvor.kv.v1.TxnResponse
+	(*ScanRequest)(nil),            // 39: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 40: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 41: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 42: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 43: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 44: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 45: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 46: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 47: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 48: miruvor.kv.v1.WatchResponse
+	(*Change)(nil),                 // 49: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 50: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 51: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 52: miruvor.kv.v1.FeedPageResponse
+	(*Session)(nil),                // 53: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 54: miruvor.kv.v1.Target
+	(*Request)(nil),                // 55: miruvor.kv.v1.Request
+	(*Response)(nil),               // 56: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 57: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 58: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 59: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 60: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 61: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 62: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 63: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 64: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
-	5,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	3,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	4,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	6,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	3,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	4,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	7,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	5,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	5,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	0,   // 15: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	3,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	25,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	8,   // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	52,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	3,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	4,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	6,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	11,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	15,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	19,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	26,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	52,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	12,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	16,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	20,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	27,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	28,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	29,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	3,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	7,   // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	28,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	32,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	33,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	33,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	52,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	8,   // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	29,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	35,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	5,   // 54: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,   // 55: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	45,  // 56: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	5,   // 57: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,   // 58: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	54,  // 59: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	46,  // 60: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	7,   // 61: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	9,   // 62: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	11,  // 63: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	13,  // 64: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	41,  // 65: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	15,  // 66: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	17,  // 67: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	19,  // 68: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	21,  // 69: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	30,  // 70: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	43,  // 71: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	26,  // 72: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	34,  // 73: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	45,  // 74: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	52,  // 75: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	8,   // 76: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	10,  // 77: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	12,  // 78: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	14,  // 79: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	42,  // 80: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	16,  // 81: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	18,  // 82: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	20,  // 83: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	22,  // 84: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	31,  // 85: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 86: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	27,  // 87: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	36,  // 88: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	47,  // 89: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	48,  // 90: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	1,   // 91: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	2,   // 92: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	51,  // 93: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	54,  // 94: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	53,  // 95: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	55,  // 96: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	54,  // 97: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	56,  // 98: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	7,   // 99: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	9,   // 100: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	11,  // 101: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	13,  // 102: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	15,  // 103: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	17,  // 104: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	19,  // 105: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	21,  // 106: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	23,  // 107: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	30,  // 108: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	34,  // 109: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	37,  // 110: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	39,  // 111: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	49,  // 112: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	49,  // 113: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	8,   // 114: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	10,  // 115: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	12,  // 116: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	14,  // 117: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	16,  // 118: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	18,  // 119: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	20,  // 120: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	22,  // 121: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	24,  // 122: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	31,  // 123: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	36,  // 124: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	38,  // 125: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	40,  // 126: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	50,  // 127: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	50,  // 128: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	114, // [114:129] is the sub-list for method output_type
-	99,  // [99:114] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	5,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	27,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	10,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	60,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	5,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	6,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	13,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	15,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	17,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	21,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	23,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	28,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	60,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	14,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	16,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	18,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	22,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	24,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	29,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	30,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	31,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	5,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	30,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	34,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	35,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	35,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	60,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	31,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	37,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	7,   // 54: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	8,   // 55: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	53,  // 56: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	7,   // 57: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	8,   // 58: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	49,  // 59: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	1,   // 60: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	2,   // 61: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	50,  // 62: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	62,  // 63: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	50,  // 64: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	61,  // 65: miruvor.kv.v1.FeedPageResponse.parent:type_name -> miruvor.kv.v1.Successor
+	61,  // 66: miruvor.kv.v1.FeedPageResponse.successors:type_name -> miruvor.kv.v1.Successor
+	63,  // 67: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	54,  // 68: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	9,   // 69: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	11,  // 70: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	13,  // 71: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	15,  // 72: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	43,  // 73: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	17,  // 74: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 75: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	21,  // 76: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	23,  // 77: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	32,  // 78: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	45,  // 79: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	28,  // 80: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	36,  // 81: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	51,  // 82: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	53,  // 83: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	60,  // 84: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 85: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	12,  // 86: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	14,  // 87: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	16,  // 88: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	44,  // 89: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	18,  // 90: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 91: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	22,  // 92: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	24,  // 93: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	33,  // 94: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	46,  // 95: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	29,  // 96: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	38,  // 97: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	52,  // 98: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	55,  // 99: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	56,  // 100: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	3,   // 101: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	4,   // 102: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	59,  // 103: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	63,  // 104: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	61,  // 105: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	62,  // 106: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	63,  // 107: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	64,  // 108: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	9,   // 109: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	11,  // 110: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	13,  // 111: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	15,  // 112: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	17,  // 113: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 114: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	21,  // 115: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	23,  // 116: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	25,  // 117: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	32,  // 118: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	36,  // 119: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	39,  // 120: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	41,  // 121: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	47,  // 122: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	57,  // 123: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	57,  // 124: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	10,  // 125: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	12,  // 126: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	14,  // 127: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	16,  // 128: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	18,  // 129: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 130: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	22,  // 131: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	24,  // 132: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	26,  // 133: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	33,  // 134: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	38,  // 135: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	40,  // 136: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	42,  // 137: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	48,  // 138: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	58,  // 139: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	58,  // 140: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	125, // [125:141] is the sub-list for method output_type
+	109, // [109:125] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -5315,7 +6062,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[44].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[50].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -5329,8 +6076,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_DeletePage)(nil),
 		(*Request_Generic)(nil),
 		(*Request_Txn)(nil),
+		(*Request_FeedPage)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[45].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[51].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -5345,14 +6093,15 @@ func file_kvpb_kv_proto_init() {
 		(*Response_DeletePage)(nil),
 		(*Response_Generic)(nil),
 		(*Response_Txn)(nil),
+		(*Response_FeedPage)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   51,
+			NumEnums:      5,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -34,6 +34,7 @@ const (
 	KV_Txn_FullMethodName            = "/miruvor.kv.v1.KV/Txn"
 	KV_Scan_FullMethodName           = "/miruvor.kv.v1.KV/Scan"
 	KV_DeleteRange_FullMethodName    = "/miruvor.kv.v1.KV/DeleteRange"
+	KV_Watch_FullMethodName          = "/miruvor.kv.v1.KV/Watch"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -66,6 +67,9 @@ type KVClient interface {
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteRangeResponse], error)
+	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
+	// until the call ends. Needs feature level 5.
+	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -227,9 +231,28 @@ func (c *kVClient) DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_DeleteRangeClient = grpc.ServerStreamingClient[DeleteRangeResponse]
 
+func (c *kVClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[2], KV_Watch_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchRequest, WatchResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_WatchClient = grpc.ServerStreamingClient[WatchResponse]
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[2], KV_Stream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[3], KV_Stream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -269,6 +292,9 @@ type KVServer interface {
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Removes the keys of a range in bounded steps, and reports each step.
 	DeleteRange(*DeleteRangeRequest, grpc.ServerStreamingServer[DeleteRangeResponse]) error
+	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
+	// until the call ends. Needs feature level 5.
+	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -320,6 +346,9 @@ func (UnimplementedKVServer) Scan(*ScanRequest, grpc.ServerStreamingServer[ScanR
 }
 func (UnimplementedKVServer) DeleteRange(*DeleteRangeRequest, grpc.ServerStreamingServer[DeleteRangeResponse]) error {
 	return status.Error(codes.Unimplemented, "method DeleteRange not implemented")
+}
+func (UnimplementedKVServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
+	return status.Error(codes.Unimplemented, "method Watch not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -565,6 +594,17 @@ func _KV_DeleteRange_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_DeleteRangeServer = grpc.ServerStreamingServer[DeleteRangeResponse]
 
+func _KV_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(KVServer).Watch(m, &grpc.GenericServerStream[WatchRequest, WatchResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_WatchServer = grpc.ServerStreamingServer[WatchResponse]
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -633,6 +673,11 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "DeleteRange",
 			Handler:       _KV_DeleteRange_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Watch",
+			Handler:       _KV_Watch_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -163,6 +163,11 @@ var table = []Row{
 		"None: the router asks the leader. If it persists, allow a greater age.",
 	},
 	{
+		Reason_REASON_HISTORY_GONE, Kind_KIND_REFUSED, codes.OutOfRange, http.StatusGone, "ERR", NoRetry,
+		"A watch cannot go on without a gap: its next changes were trimmed, a recovery may have lost changes, or its token is of another cluster.",
+		"Watch again with the state first and without the token. If it happens often, read faster or raise the stores' `--feed-retain`.",
+	},
+	{
 		Reason_REASON_LEADERSHIP_LOST, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", InSession,
 		"Leadership moved while the write was in the log.",
 		"Read the key to see whether it was applied, or repeat it if applying it twice does no harm.",

@@ -658,9 +658,11 @@ type Formation struct {
 	AtMs uint64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// The feature level of a generation that starts empty. Unset at level 1, whose
 	// placement drivers reject records with unknown fields.
-	Level         uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
+	// The newest earlier generation that began with a loss; zero if none. Set from level 5 on.
+	LossyGeneration uint32 `protobuf:"varint,31,opt,name=lossy_generation,json=lossyGeneration,proto3" json:"lossy_generation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Formation) Reset() {
@@ -745,6 +747,13 @@ func (x *Formation) GetAtMs() uint64 {
 func (x *Formation) GetLevel() uint32 {
 	if x != nil {
 		return x.Level
+	}
+	return 0
+}
+
+func (x *Formation) GetLossyGeneration() uint32 {
+	if x != nil {
+		return x.LossyGeneration
 	}
 	return 0
 }
@@ -1101,7 +1110,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\a_weight\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\xef\x01\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x9a\x02\n" +
 	"\tFormation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -1113,7 +1122,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x06source\x18\x05 \x01(\x04R\x06source\x12\x12\n" +
 	"\x04loss\x18\x06 \x01(\tR\x04loss\x12\x13\n" +
 	"\x05at_ms\x18\a \x01(\x04R\x04atMs\x12\x14\n" +
-	"\x05level\x18\x1e \x01(\rR\x05level\"\x89\x01\n" +
+	"\x05level\x18\x1e \x01(\rR\x05level\x12)\n" +
+	"\x10lossy_generation\x18\x1f \x01(\rR\x0flossyGeneration\"\x89\x01\n" +
 	"\x04Seal\x120\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1a.miruvor.meta.v1.SealStateR\x05state\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x125\n" +

@@ -351,6 +351,13 @@ func (m *Formation) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LossyGeneration != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LossyGeneration))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf8
+	}
 	if m.Level != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Level))
 		i--
@@ -853,6 +860,9 @@ func (m *Formation) SizeVT() (n int) {
 	}
 	if m.Level != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Level))
+	}
+	if m.LossyGeneration != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.LossyGeneration))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2016,6 +2026,25 @@ func (m *Formation) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Level |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 31:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LossyGeneration", wireType)
+			}
+			m.LossyGeneration = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LossyGeneration |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

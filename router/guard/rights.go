@@ -120,6 +120,7 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.DeletePage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.span(access.Admin, Span{r.GetDeletePage().GetStart(), r.GetDeletePage().GetEnd()})
 	},
+	request.FeedPage: func(k check, _ *kvpb.Request) *kvpb.ErrorDetail { return k.span(access.Read, Span{}) },
 }
 
 func refuseUnknown() *kvpb.ErrorDetail {

@@ -122,3 +122,7 @@ func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 
 func pageStale(r *kvpb.Request) *kvpb.Stale { return r.GetScanPage().GetStale() }
 func pageValueBytes(r *kvpb.Response) int   { return r.GetScanPage().SizeVT() }
+
+// FeedPage.
+
+func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }

@@ -35,6 +35,8 @@ const (
 	ScanPage
 	// DeletePage removes the next keys of one shard, for a range deletion.
 	DeletePage
+	// FeedPage reads the next changes of one shard, for watches.
+	FeedPage
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -60,6 +62,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return ScanPage
 	case *kvpb.Request_DeletePage:
 		return DeletePage
+	case *kvpb.Request_FeedPage:
+		return FeedPage
 	}
 	return Unknown
 }
@@ -80,6 +84,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return ScanPage
 	case *kvpb.Response_DeletePage:
 		return DeletePage
+	case *kvpb.Response_FeedPage:
+		return FeedPage
 	}
 	return Unknown
 }
@@ -139,5 +145,10 @@ var kinds = [NumKinds]row{
 		name:  "delete_page",
 		check: noCheck, key: noKey, writes: always, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	FeedPage: {
+		name: "feed_page", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: feedValueBytes, omitValues: failRead,
 	},
 }
