@@ -47,8 +47,9 @@ func (o *options) families(c Config) {
 	o.db.SetWriteBufferSize(c.FamilyWriteBufferBytes)
 	o.db.SetMaxWriteBufferNumber(4) // two would stop writes while one is flushed
 	// Each family that is written to holds a block. The default of 1 MiB would let a few
-	// dozen nearly empty memtables use up the budget.
-	o.db.SetArenaBlockSize(64 << 10)
+	// dozen nearly empty memtables use up the budget. With this size, 256 families take an
+	// eighth of the smallest budget.
+	o.db.SetArenaBlockSize(16 << 10)
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
 	o.db.SetTargetFileSizeBase(32 << 20)
