@@ -44,10 +44,10 @@ type Config struct {
 	MaxTotalWALBytes uint64
 
 	// MaxFamilies is how many spaces there may be beside Local; 256. Each costs
-	// about 80 KiB, and making one more costs time quadratic in their number.
+	// about 80 KiB, and making more blocks writes the longer, the more there are.
 	MaxFamilies int
-	// SpareFamilies is how many spaces are kept ready; 64. Making them takes a new
-	// store half a second.
+	// SpareFamilies is how many spaces are kept ready; 64. All that are missing are
+	// made together.
 	SpareFamilies int
 
 	// MaxOpenFiles bounds the table files held open; 4096. -1 holds all.

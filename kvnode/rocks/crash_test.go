@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/enginetest"
@@ -43,6 +44,32 @@ func TestKilledWriter(t *testing.T) {
 		committed = survived(t, dir, committed)
 	}
 	t.Logf("%d batches, %d serials in %d lives", committed, newest, *kills)
+}
+
+func TestKilledWhileMakingSpares(t *testing.T) {
+	dir := t.TempDir()
+	c := start(t, filler, dir)
+	_, before, ok := c.said(t)
+	if !ok {
+		t.Fatal("the child ended before it had used up its spares")
+	}
+	waittest.Until(t, "the first new family is recorded", func() bool { return manifestBytes(dir) > before })
+	c.kill()
+	c.wait()
+
+	e := open(t, rocks.Config{Dir: dir, SpareFamilies: fillerSpares})
+	defer closeEngine(t, e)
+	if n := len(e.Spaces()) - 1; n != fillerSpares && n != fillerSpares+1 {
+		t.Fatalf("%d spaces, the child had made %d and begun one more", n, fillerSpares)
+	}
+	for range fillerSpares {
+		newest := slices.Max(e.Spaces())
+		s, err := e.CreateSpace()
+		if err != nil || s <= newest {
+			t.Fatalf("space %d after %d: %v", s, newest, err)
+		}
+		put(t, e, s, "key", "value")
+	}
 }
 
 // survived checks what a killed writer left, and returns the batches it holds.

@@ -6,11 +6,11 @@
 // version, which family holds which space, and the newest space's number.
 //
 // Creating or removing a family blocks all writes while RocksDB rewrites its OPTIONS file:
-// about 5 ms with few families, 50 ms with 256. So the engine keeps spare families (pool.go)
-// and reuses those of dropped spaces (recycle.go). CreateSpace and DropSpace only write a
-// synced mark, in 0.3 ms. After a restart, a blank family without a mark is a spare. Spaces
-// and families are numbered from one counter that never repeats: Open restores it from the
-// highest number in a family name, a mark or the serial record.
+// about 5 ms with few families, 50 ms with 256. So the engine keeps spare families (pool.go),
+// makes many in one call (create.go) and reuses those of dropped spaces (recycle.go).
+// CreateSpace and DropSpace only write a mark. After a restart, a blank family without a mark
+// is a spare. Spaces and families are numbered from one counter: Open restores it from the
+// highest number in a family name, a mark or the serial record, so no stored number repeats.
 //
 // Ownership:
 //   - a family is reference-counted. The engine, every view, iterator and batch hold it,

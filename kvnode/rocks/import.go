@@ -113,7 +113,8 @@ func (i *importer) Finish() (engine.Space, error) {
 			return 0, err
 		}
 	}
-	s, err := i.engine.createSpace(math.MaxInt)
+	// The tables bypass the write-ahead log, so the mark must be durable before them.
+	s, err := i.engine.createSpace(math.MaxInt, i.engine.options.sync)
 	if err != nil || len(i.tables) == 0 {
 		return s, err
 	}

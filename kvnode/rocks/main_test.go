@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -23,6 +25,7 @@ const (
 
 	writer = "writer" // commits the script, prints what it did
 	holder = "holder" // opens the store, prints so, sits on it
+	filler = "filler" // creates spaces, and prints when it has used up the spares
 )
 
 const scriptSeed = 7
@@ -35,6 +38,8 @@ func TestMain(m *testing.M) {
 		write(os.Getenv(childDir))
 	case holder:
 		hold(os.Getenv(childDir))
+	case filler:
+		useUpSpares(os.Getenv(childDir))
 	}
 }
 
@@ -114,6 +119,30 @@ func hold(dir string) {
 	must(err)
 	fmt.Println("open", len(e.Spaces()))
 	select {} // until killed
+}
+
+// useUpSpares creates one space more than a new store has spares.
+func useUpSpares(dir string) {
+	e, err := rocks.Open(rocks.Config{Dir: dir, SpareFamilies: fillerSpares})
+	must(err)
+	for range fillerSpares {
+		_, err := e.CreateSpace()
+		must(err)
+	}
+	fmt.Println("manifest", manifestBytes(dir))
+	_, err = e.CreateSpace()
+	must(err)
+	select {} // until killed
+}
+
+const fillerSpares = 32
+
+func manifestBytes(dir string) int {
+	current, err := os.ReadFile(filepath.Join(dir, "CURRENT"))
+	must(err)
+	info, err := os.Stat(filepath.Join(dir, strings.TrimSpace(string(current))))
+	must(err)
+	return int(info.Size())
 }
 
 func must(err error) {

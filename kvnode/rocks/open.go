@@ -157,7 +157,7 @@ func (e *Engine) start() error {
 		return err
 	}
 	e.beginKeyScans()
-	_, err := e.Refill(e.config.SpareFamilies)
+	_, err := e.refill()
 	return err
 }
 

@@ -10,12 +10,17 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace assigns a spare family to a new space, by a synced mark. Without a spare it
-// creates a family, which blocks all writes of the store.
-func (e *Engine) CreateSpace() (engine.Space, error) { return e.createSpace(e.config.MaxFamilies) }
+// CreateSpace assigns a spare family to a new space, by a mark. If no spare is left it makes
+// all that are missing, which blocks the writes of the store.
+//
+// The mark needs no sync of its own. It precedes every batch that writes to the space or
+// records its number, and the write-ahead log is recovered in order (R39a).
+func (e *Engine) CreateSpace() (engine.Space, error) {
+	return e.createSpace(e.config.MaxFamilies, e.options.write)
+}
 
-// createSpace is CreateSpace with the given limit on the number of spaces.
-func (e *Engine) createSpace(most int) (engine.Space, error) {
+// createSpace is CreateSpace with the given limit on the number of spaces, and options for the mark.
+func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.Space, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
 	e.gate.RLock()
@@ -27,13 +32,14 @@ func (e *Engine) createSpace(most int) (engine.Space, error) {
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
-		if err := e.makeSpare(); err != nil {
+		// An import may exceed the limit, at which no spares are due.
+		if err := e.makeSpares(max(1, e.targetSpares())); err != nil {
 			return 0, err
 		}
 	}
 	f := e.spares[0]
 	f.space = engine.Space(e.nextSerial())
-	if err := e.markTaken(f); err != nil {
+	if err := e.markTaken(f, marking); err != nil {
 		return 0, err
 	}
 	e.mu.Lock()
@@ -43,23 +49,21 @@ func (e *Engine) createSpace(most int) (engine.Space, error) {
 	return f.space, nil
 }
 
-// markTaken persists which space a family holds, and that the space's number is used.
-func (e *Engine) markTaken(f *family) error {
+// markTaken records which space a family holds, and that the space's number is used.
+func (e *Engine) markTaken(f *family, o *grocksdb.WriteOptions) error {
 	space := strconv.AppendUint(nil, uint64(f.space), 10)
 	b := grocksdb.NewWriteBatch()
 	defer b.Destroy()
 	b.PutCF(e.own.handle, markOf(f.number), space)
 	b.PutCF(e.own.handle, []byte(serialKey), space)
-	if err := e.db.Write(e.options.sync, b); err != nil {
+	if err := e.db.Write(o, b); err != nil {
 		return e.fail("mark a space as taken", err)
 	}
 	return nil
 }
 
-// Refill makes spare families, at most so many, until the configured number is
-// there. It returns how many it made. Each blocks all writes of the store for
-// milliseconds.
-func (e *Engine) Refill(most int) (int, error) {
+// refill makes the spares that are missing, and returns their number.
+func (e *Engine) refill() (int, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
 	e.gate.RLock()
@@ -67,26 +71,34 @@ func (e *Engine) Refill(most int) (int, error) {
 	if err := e.writable(); err != nil {
 		return 0, err
 	}
-	made := 0
-	for ; made < most && len(e.spares) < e.targetSpares(); made++ {
-		if err := e.makeSpare(); err != nil {
-			return made, err
-		}
+	missing := e.targetSpares() - len(e.spares)
+	if missing <= 0 {
+		return 0, nil
 	}
-	return made, nil
+	if err := e.makeSpares(missing); err != nil {
+		return 0, err
+	}
+	return missing, nil
 }
 
-// makeSpare makes a family.
-func (e *Engine) makeSpare() error {
+// makeSpares makes families in one call, which blocks all writes about as long as one family
+// would. They need no record: a start takes each blank family without a mark for a spare.
+func (e *Engine) makeSpares(count int) error {
 	if err := e.needManifestRoom(); err != nil {
 		return err
 	}
-	number := e.nextSerial()
-	h, err := e.db.CreateColumnFamily(e.options.db, name(number))
-	if err != nil {
-		return e.fail("make "+name(number), err)
+	numbers, names := make([]uint32, count), make([]string, count)
+	for i := range count {
+		numbers[i] = e.nextSerial()
+		names[i] = name(numbers[i])
 	}
-	e.addSpare(newFamily(e, number, h))
+	handles, err := e.createFamilies(names)
+	for i, h := range handles { // also after an error, so that Close destroys them
+		e.addSpare(newFamily(e, numbers[i], h))
+	}
+	if err != nil {
+		return e.fail("make spare column families", err)
+	}
 	return nil
 }
 

@@ -2,7 +2,10 @@ package rocks
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/shard/engine"
@@ -15,7 +18,7 @@ func TestSparesAreFreeAgainAfterARestart(t *testing.T) {
 	want := numbers(e.spares)
 	for range 3 {
 		e = reopened(t, e, c)
-		if made, err := e.Refill(10); made != 0 && err == nil {
+		if made, err := e.refill(); made != 0 || err != nil {
 			t.Fatalf("made %d families more, nothing was taken", made)
 		}
 	}
@@ -26,21 +29,104 @@ func TestSparesAreFreeAgainAfterARestart(t *testing.T) {
 	closed(t, e)
 }
 
-func TestCreateTakesASpareAndMakesOneWhenThereIsNone(t *testing.T) {
-	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 2})
+func TestCreateTakesASpareAndMakesAllWhenNoneIsLeft(t *testing.T) {
+	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 3, MaxFamilies: 8})
 	defer closed(t, e)
 	last := engine.Local
-	for range 5 {
+	for i, want := range []int{2, 1, 0, 2, 1, 0, 1, 0} { // the limit leaves room for two in the end
 		s := created(t, e)
-		if s <= last {
-			t.Fatalf("space %d after %d", s, last)
+		if s <= last || len(e.spares) != want {
+			t.Fatalf("creation %d: space %d after %d, %d spares, want %d", i, s, last, len(e.spares), want)
 		}
 		last = s
 	}
-	for _, want := range []int{1, 1, 0} {
-		if made, err := e.Refill(1); made != want || err != nil {
-			t.Fatalf("refill made %d, %v, want %d", made, err, want)
+	importRecords(t, e, 1)
+	if len(e.spares) != 0 {
+		t.Errorf("an import beyond the limit left %d spares", len(e.spares))
+	}
+}
+
+func TestARefillWritesTheOptionsOnce(t *testing.T) {
+	const spares = 8
+	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: spares})
+	defer closed(t, e)
+	for range spares {
+		created(t, e)
+	}
+	// RocksDB keeps the two newest files.
+	options := func() []string {
+		files, err := filepath.Glob(filepath.Join(e.config.Dir, "OPTIONS-*"))
+		check(t, err)
+		return files
+	}
+	before := slices.Max(options())
+	if made, err := e.refill(); made != spares || err != nil {
+		t.Fatalf("refill made %d, %v, want %d", made, err, spares)
+	}
+	if after := options(); len(after) != 2 || after[0] != before {
+		t.Errorf("files %v, want %s and one more", after, before)
+	}
+}
+
+func TestFamiliesMadeBeforeAFailureBecomeSpares(t *testing.T) {
+	c := Config{Dir: t.TempDir(), SpareFamilies: 4}
+	e := opened(t, c)
+	for range c.SpareFamilies {
+		fill(t, e, created(t, e))
+	}
+	spaces, next := e.Spaces(), e.serial+1
+	obstacle, err := e.createFamiliesSingly([]string{name(next + 2)})
+	check(t, err)
+	obstacle[0].Destroy()
+
+	if _, err := e.CreateSpace(); err == nil || !strings.Contains(err.Error(), "already exists") {
+		t.Fatalf("create: %v, want RocksDB's refusal of the third family", err)
+	}
+	if got := numbers(e.spares); !slices.Equal(got, []uint32{next, next + 1}) {
+		t.Errorf("spares %v, want the two from %d on", got, next)
+	}
+	if err := e.Sync(); err == nil {
+		t.Error("the engine writes after the failure")
+	}
+
+	e = reopened(t, e, c)
+	defer closed(t, e)
+	if got := numbers(e.spares); !slices.Equal(got, []uint32{next, next + 1, next + 2, next + 3}) {
+		t.Errorf("spares %v after a restart, want the four from %d on", got, next)
+	}
+	if got := e.Spaces(); !slices.Equal(got, spaces) {
+		t.Errorf("spaces %v, want %v", got, spaces)
+	}
+	fill(t, e, created(t, e))
+}
+
+// A power cut may take any end of the write-ahead log that was not synced.
+func TestNoRecordOutlivesTheMarkOfItsSpace(t *testing.T) {
+	c := Config{Dir: t.TempDir(), SpareFamilies: 1}
+	e := opened(t, c)
+	s := created(t, e)
+	fill(t, e, engine.Local, s)
+	closed(t, e)
+	logs, err := filepath.Glob(filepath.Join(c.Dir, "*.log"))
+	check(t, err)
+	whole, err := os.Stat(slices.Max(logs))
+	check(t, err)
+
+	for _, cut := range []struct {
+		length   int64
+		spaces   int
+		recorded bool
+	}{{0, 0, false}, {whole.Size() - 1, 1, false}, {whole.Size(), 1, true}} {
+		after := Config{Dir: t.TempDir(), SpareFamilies: 1}
+		check(t, os.CopyFS(after.Dir, os.DirFS(c.Dir)))
+		check(t, os.Truncate(filepath.Join(after.Dir, whole.Name()), cut.length))
+		e := opened(t, after)
+		_, recorded, err := e.spaces[engine.Local].Get([]byte("k0"))
+		check(t, errors.Join(err, e.Regressed()))
+		if e.spaceCount() != cut.spaces || recorded != cut.recorded {
+			t.Errorf("spaces %v, recorded %v, want %+v", e.Spaces(), recorded, cut)
 		}
+		closed(t, e)
 	}
 }
 
@@ -79,7 +165,7 @@ func TestNoSparesBeyondTheLimit(t *testing.T) {
 	if _, err := e.CreateSpace(); !errors.Is(err, engine.ErrSpaceLimit) {
 		t.Fatalf("third space: %v, want ErrSpaceLimit", err)
 	}
-	if made, err := e.Refill(10); made != 0 || err != nil {
+	if made, err := e.refill(); made != 0 || err != nil {
 		t.Fatalf("refill made %d, %v, want none", made, err)
 	}
 }
@@ -174,7 +260,7 @@ func TestWritesFailAfterAFault(t *testing.T) {
 		t.Fatalf("fault %v, want ErrDiskFull", fault)
 	}
 	_, create := e.CreateSpace()
-	_, refill := e.Refill(1)
+	_, refill := e.refill()
 	b := e.NewBatch()
 	defer b.Release()
 	for doing, err := range map[string]error{

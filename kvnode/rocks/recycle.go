@@ -18,7 +18,7 @@ import (
 // to delay few writes.
 const (
 	// recycleEvery is how often the loop empties a family, and blockEvery how often
-	// it makes or removes one.
+	// it makes spares or removes a family.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
 	// maxRecycledBytes bounds the bytes that are worth reading to empty a family.
@@ -206,10 +206,10 @@ func (e *Engine) unmark(number uint32) error {
 	return nil
 }
 
-// refillOrRemove makes one spare that is missing, or else removes one family that was
+// refillOrRemove makes the spares that are missing, or else removes one family that was
 // not emptied.
 func (e *Engine) refillOrRemove() error {
-	made, err := e.Refill(1)
+	made, err := e.refill()
 	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
 		return err
 	}

@@ -33,7 +33,7 @@ var ErrClosed = errors.New("engine: closed")
 // write before it begins. Any other error of a write leaves its outcome open,
 // and the engine refuses all further writes.
 type Engine interface {
-	// CreateSpace makes an empty space. It is durable on return.
+	// CreateSpace makes an empty space. It is as durable as a Commit without sync, and recovered before any later batch.
 	CreateSpace() (Space, error)
 	// DropSpace removes a space and its keys for good; durable on return.
 	// Views taken before stay readable until they are released. Local cannot be

@@ -1,0 +1,67 @@
+package rocks
+
+/*
+#cgo CXXFLAGS: -std=c++20 -Wall -fno-rtti
+#include <stdlib.h>
+size_t miruvor_create_families(void *db, const void *options, char **names, size_t count, void **handles, char **error);
+*/
+import "C"
+
+import (
+	"errors"
+	"reflect"
+	"unsafe"
+
+	"github.com/linxGnu/grocksdb"
+
+	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
+)
+
+// createFamilies creates column families in order. Each is durable by itself, so a crash or an
+// error leaves the first few. Their handles are returned beside the error.
+//
+// After each call that creates families, RocksDB writes the options of all families to a file
+// and parses it again, while writes wait. One call for many pays that once.
+func (e *Engine) createFamilies(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
+	if !memtable.Fits() { // create.cpp was compiled for the classes of another version, too
+		return e.createFamiliesSingly(names)
+	}
+	cNames := make([]*C.char, len(names))
+	for i, name := range names {
+		cNames[i] = C.CString(name)
+		defer C.free(unsafe.Pointer(cNames[i]))
+	}
+	cHandles := make([]unsafe.Pointer, len(names))
+	var message *C.char
+	created := C.miruvor_create_families(*wrapped(e.db), *wrapped(e.options.db),
+		unsafe.SliceData(cNames), C.size_t(len(names)), unsafe.SliceData(cHandles), &message)
+
+	handles := make([]*grocksdb.ColumnFamilyHandle, created)
+	for i := range handles {
+		handles[i] = new(grocksdb.ColumnFamilyHandle)
+		*wrapped(handles[i]) = cHandles[i]
+	}
+	if message != nil {
+		defer C.free(unsafe.Pointer(message))
+		return handles, errors.New(C.GoString(message))
+	}
+	return handles, nil
+}
+
+func (e *Engine) createFamiliesSingly(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
+	var handles []*grocksdb.ColumnFamilyHandle
+	for _, name := range names {
+		h, err := e.db.CreateColumnFamily(e.options.db, name)
+		if err != nil {
+			return handles, err
+		}
+		handles = append(handles, h)
+	}
+	return handles, nil
+}
+
+// wrapped returns the field in which an object of grocksdb holds its object of the C API.
+// grocksdb does not export it. If an upgrade renames it, every test of this package panics.
+func wrapped[T grocksdb.DB | grocksdb.Options | grocksdb.ColumnFamilyHandle](object *T) *unsafe.Pointer {
+	return (*unsafe.Pointer)(reflect.ValueOf(object).Elem().FieldByName("c").Addr().UnsafePointer())
+}
