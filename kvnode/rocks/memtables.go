@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// memtableCheckBytes are written between two checks, each of which asks every family.
-	memtableCheckBytes = 1 << 20
+	// memtableCheckBytes are written between two checks, each of which asks every family. A
+	// small budget is checked checksPerBudget times while it fills, or it would be overshot.
+	memtableCheckBytes, checksPerBudget = 1 << 20, 32
 	// entryOverheadBytes is about what a memtable and its index need beside key and value.
 	entryOverheadBytes = 48
 	// maxFlushWait lets a write proceed, and report the error, if the flush has failed.
@@ -30,7 +31,8 @@ const (
 // small entries. And it stops writes only per family: with many families and a slow disk,
 // memtables would grow to several times the budget. The caller holds the gate.
 func (e *Engine) boundMemtables(b *batch) {
-	if e.unchecked.Add(int64(b.bytes+b.writes*entryOverheadBytes)) < memtableCheckBytes {
+	interval := int64(min(memtableCheckBytes, e.config.DBWriteBufferBytes/checksPerBudget))
+	if e.unchecked.Add(int64(b.bytes+b.writes*entryOverheadBytes)) < interval {
 		return
 	}
 	e.startFlushes()
