@@ -38,6 +38,7 @@ struct rocksdb_options_t {
 	rocksdb::Options rep;
 };
 struct rocksdb_column_family_handle_t {
+	// cppcheck-suppress unusedStructMember ; RocksDB reads it
 	rocksdb::ColumnFamilyHandle *rep;
 };
 
