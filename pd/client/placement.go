@@ -31,6 +31,14 @@ func (p Placement) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest
 	return placement(ctx, p, "change shard", pdpb.PlacementClient.ChangeShard, req)
 }
 
+// SplitShard begins to split a shard. It gives the request a nonce, so that a retry begins no
+// second split.
+func (p Placement) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
+	req = proto.CloneOf(req)
+	req.Nonce = rand.Uint64()
+	return placement(ctx, p, "split shard", pdpb.PlacementClient.SplitShard, req)
+}
+
 // PlanBalance tells what balancing would do, or what a setting would.
 func (p Placement) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	return placement(ctx, p, "plan balance", pdpb.PlacementClient.PlanBalance, req)

@@ -34,6 +34,8 @@ const (
 	// Has an unused replica ID and perhaps data. It takes no part in any generation up to that of
 	// its seal.
 	ReplicaState_REPLICA_STATE_SEALED ReplicaState = 3
+	// The child of a split. It has an unused replica ID; its copy is listed in its parent's Split.
+	ReplicaState_REPLICA_STATE_BUILDING ReplicaState = 4
 )
 
 // Enum value maps for ReplicaState.
@@ -43,12 +45,14 @@ var (
 		1: "REPLICA_STATE_RESERVED",
 		2: "REPLICA_STATE_RUNNING",
 		3: "REPLICA_STATE_SEALED",
+		4: "REPLICA_STATE_BUILDING",
 	}
 	ReplicaState_value = map[string]int32{
 		"REPLICA_STATE_UNSPECIFIED": 0,
 		"REPLICA_STATE_RESERVED":    1,
 		"REPLICA_STATE_RUNNING":     2,
 		"REPLICA_STATE_SEALED":      3,
+		"REPLICA_STATE_BUILDING":    4,
 	}
 )
 
@@ -447,6 +451,164 @@ func (x *Replica) GetSeal() *Seal {
 	return nil
 }
 
+// Split is the store's part in an attempt to split a shard. The copy is valid only while all the
+// spaces that it lists exist.
+type Split struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	// The parent's record when the attempt was prepared.
+	Parent     *metapb.Shard `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	TrackSpace uint32        `protobuf:"varint,3,opt,name=track_space,json=trackSpace,proto3" json:"track_space,omitempty"`
+	// The rest is set once the copy is complete.
+	ParentSpace uint32 `protobuf:"varint,4,opt,name=parent_space,json=parentSpace,proto3" json:"parent_space,omitempty"`
+	MarkIndex   uint64 `protobuf:"varint,5,opt,name=mark_index,json=markIndex,proto3" json:"mark_index,omitempty"`
+	// In the order of the children.
+	Copies        []*SplitCopy `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Split) Reset() {
+	*x = Split{}
+	mi := &file_localpb_local_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Split) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Split) ProtoMessage() {}
+
+func (x *Split) ProtoReflect() protoreflect.Message {
+	mi := &file_localpb_local_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Split.ProtoReflect.Descriptor instead.
+func (*Split) Descriptor() ([]byte, []int) {
+	return file_localpb_local_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Split) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *Split) GetParent() *metapb.Shard {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *Split) GetTrackSpace() uint32 {
+	if x != nil {
+		return x.TrackSpace
+	}
+	return 0
+}
+
+func (x *Split) GetParentSpace() uint32 {
+	if x != nil {
+		return x.ParentSpace
+	}
+	return 0
+}
+
+func (x *Split) GetMarkIndex() uint64 {
+	if x != nil {
+		return x.MarkIndex
+	}
+	return 0
+}
+
+func (x *Split) GetCopies() []*SplitCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// SplitCopy is the space of a child, and what it held at the mark.
+type SplitCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Space         uint32                 `protobuf:"varint,1,opt,name=space,proto3" json:"space,omitempty"`
+	Records       uint64                 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	Expiries      uint64                 `protobuf:"varint,3,opt,name=expiries,proto3" json:"expiries,omitempty"`
+	Sum           uint64                 `protobuf:"fixed64,4,opt,name=sum,proto3" json:"sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitCopy) Reset() {
+	*x = SplitCopy{}
+	mi := &file_localpb_local_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitCopy) ProtoMessage() {}
+
+func (x *SplitCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_localpb_local_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitCopy.ProtoReflect.Descriptor instead.
+func (*SplitCopy) Descriptor() ([]byte, []int) {
+	return file_localpb_local_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SplitCopy) GetSpace() uint32 {
+	if x != nil {
+		return x.Space
+	}
+	return 0
+}
+
+func (x *SplitCopy) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *SplitCopy) GetExpiries() uint64 {
+	if x != nil {
+		return x.Expiries
+	}
+	return 0
+}
+
+func (x *SplitCopy) GetSum() uint64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 // Seal is how far a replica was sealed.
 type Seal struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -460,7 +622,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_localpb_local_proto_msgTypes[5]
+	mi := &file_localpb_local_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -472,7 +634,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[5]
+	mi := &file_localpb_local_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +647,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{5}
+	return file_localpb_local_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -525,7 +687,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_localpb_local_proto_msgTypes[6]
+	mi := &file_localpb_local_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +699,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[6]
+	mi := &file_localpb_local_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +712,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{6}
+	return file_localpb_local_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Damage) GetFormat() uint32 {
@@ -589,7 +751,7 @@ type Vote struct {
 
 func (x *Vote) Reset() {
 	*x = Vote{}
-	mi := &file_localpb_local_proto_msgTypes[7]
+	mi := &file_localpb_local_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +763,7 @@ func (x *Vote) String() string {
 func (*Vote) ProtoMessage() {}
 
 func (x *Vote) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[7]
+	mi := &file_localpb_local_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +776,7 @@ func (x *Vote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vote.ProtoReflect.Descriptor instead.
 func (*Vote) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{7}
+	return file_localpb_local_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Vote) GetFormat() uint32 {
@@ -674,7 +836,7 @@ type Tail struct {
 
 func (x *Tail) Reset() {
 	*x = Tail{}
-	mi := &file_localpb_local_proto_msgTypes[8]
+	mi := &file_localpb_local_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +848,7 @@ func (x *Tail) String() string {
 func (*Tail) ProtoMessage() {}
 
 func (x *Tail) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[8]
+	mi := &file_localpb_local_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +861,7 @@ func (x *Tail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tail.ProtoReflect.Descriptor instead.
 func (*Tail) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{8}
+	return file_localpb_local_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Tail) GetFormat() uint32 {
@@ -784,7 +946,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_localpb_local_proto_msgTypes[9]
+	mi := &file_localpb_local_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +958,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[9]
+	mi := &file_localpb_local_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +971,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{9}
+	return file_localpb_local_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Entry) GetTerm() uint64 {
@@ -867,7 +1029,21 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\x04peer\x18\x03 \x01(\x04R\x04peer\x124\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x1e.miruvor.local.v1.ReplicaStateR\x05state\x12\x14\n" +
 	"\x05space\x18\x05 \x01(\rR\x05space\x12*\n" +
-	"\x04seal\x18\x06 \x01(\v2\x16.miruvor.local.v1.SealR\x04seal\"[\n" +
+	"\x04seal\x18\x06 \x01(\v2\x16.miruvor.local.v1.SealR\x04seal\"\xe7\x01\n" +
+	"\x05Split\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
+	"\x06parent\x18\x02 \x01(\v2\x16.miruvor.meta.v1.ShardR\x06parent\x12\x1f\n" +
+	"\vtrack_space\x18\x03 \x01(\rR\n" +
+	"trackSpace\x12!\n" +
+	"\fparent_space\x18\x04 \x01(\rR\vparentSpace\x12\x1d\n" +
+	"\n" +
+	"mark_index\x18\x05 \x01(\x04R\tmarkIndex\x123\n" +
+	"\x06copies\x18\x06 \x03(\v2\x1b.miruvor.local.v1.SplitCopyR\x06copies\"i\n" +
+	"\tSplitCopy\x12\x14\n" +
+	"\x05space\x18\x01 \x01(\rR\x05space\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x1a\n" +
+	"\bexpiries\x18\x03 \x01(\x04R\bexpiries\x12\x10\n" +
+	"\x03sum\x18\x04 \x01(\x06R\x03sum\"[\n" +
 	"\x04Seal\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -902,12 +1078,13 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\rR\x04type\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data*~\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data*\x9a\x01\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPLICA_STATE_RESERVED\x10\x01\x12\x19\n" +
 	"\x15REPLICA_STATE_RUNNING\x10\x02\x12\x18\n" +
-	"\x14REPLICA_STATE_SEALED\x10\x03B*Z(github.com/miruvor/miruvor/proto/localpbb\x06proto3"
+	"\x14REPLICA_STATE_SEALED\x10\x03\x12\x1a\n" +
+	"\x16REPLICA_STATE_BUILDING\x10\x04B*Z(github.com/miruvor/miruvor/proto/localpbb\x06proto3"
 
 var (
 	file_localpb_local_proto_rawDescOnce sync.Once
@@ -922,7 +1099,7 @@ func file_localpb_local_proto_rawDescGZIP() []byte {
 }
 
 var file_localpb_local_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_localpb_local_proto_goTypes = []any{
 	(ReplicaState)(0),         // 0: miruvor.local.v1.ReplicaState
 	(*Identity)(nil),          // 1: miruvor.local.v1.Identity
@@ -930,29 +1107,33 @@ var file_localpb_local_proto_goTypes = []any{
 	(*Life)(nil),              // 3: miruvor.local.v1.Life
 	(*Addresses)(nil),         // 4: miruvor.local.v1.Addresses
 	(*Replica)(nil),           // 5: miruvor.local.v1.Replica
-	(*Seal)(nil),              // 6: miruvor.local.v1.Seal
-	(*Damage)(nil),            // 7: miruvor.local.v1.Damage
-	(*Vote)(nil),              // 8: miruvor.local.v1.Vote
-	(*Tail)(nil),              // 9: miruvor.local.v1.Tail
-	(*Entry)(nil),             // 10: miruvor.local.v1.Entry
-	(*metapb.Durability)(nil), // 11: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),      // 12: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),      // 13: miruvor.meta.v1.Store
-	(*metapb.Shard)(nil),      // 14: miruvor.meta.v1.Shard
+	(*Split)(nil),             // 6: miruvor.local.v1.Split
+	(*SplitCopy)(nil),         // 7: miruvor.local.v1.SplitCopy
+	(*Seal)(nil),              // 8: miruvor.local.v1.Seal
+	(*Damage)(nil),            // 9: miruvor.local.v1.Damage
+	(*Vote)(nil),              // 10: miruvor.local.v1.Vote
+	(*Tail)(nil),              // 11: miruvor.local.v1.Tail
+	(*Entry)(nil),             // 12: miruvor.local.v1.Entry
+	(*metapb.Durability)(nil), // 13: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),      // 14: miruvor.meta.v1.Reads
+	(*metapb.Store)(nil),      // 15: miruvor.meta.v1.Store
+	(*metapb.Shard)(nil),      // 16: miruvor.meta.v1.Shard
 }
 var file_localpb_local_proto_depIdxs = []int32{
-	11, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
-	12, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
-	13, // 2: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	14, // 3: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	13, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
+	14, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
+	15, // 2: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	16, // 3: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
 	0,  // 4: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
-	6,  // 5: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	10, // 6: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 5: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
+	16, // 6: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	7,  // 7: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
+	12, // 8: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_localpb_local_proto_init() }
@@ -966,7 +1147,7 @@ func file_localpb_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_localpb_local_proto_rawDesc), len(file_localpb_local_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -185,6 +185,69 @@ func (SealState) EnumDescriptor() ([]byte, []int) {
 	return file_metapb_meta_proto_rawDescGZIP(), []int{2}
 }
 
+type SplitState int32
+
+const (
+	SplitState_SPLIT_STATE_UNSPECIFIED SplitState = 0
+	// The parent serves, and its stores copy it into the children.
+	SplitState_SPLIT_STATE_BUILDING SplitState = 1
+	// All copies are complete. The parent may end at any moment.
+	SplitState_SPLIT_STATE_READY SplitState = 2
+	// The parent has ended, and the children serve.
+	SplitState_SPLIT_STATE_ENDED SplitState = 3
+	// The parent's replicas are discarded.
+	SplitState_SPLIT_STATE_DONE SplitState = 4
+	// The attempt was given up. The parent goes on, and the children never serve.
+	SplitState_SPLIT_STATE_VOID SplitState = 5
+)
+
+// Enum value maps for SplitState.
+var (
+	SplitState_name = map[int32]string{
+		0: "SPLIT_STATE_UNSPECIFIED",
+		1: "SPLIT_STATE_BUILDING",
+		2: "SPLIT_STATE_READY",
+		3: "SPLIT_STATE_ENDED",
+		4: "SPLIT_STATE_DONE",
+		5: "SPLIT_STATE_VOID",
+	}
+	SplitState_value = map[string]int32{
+		"SPLIT_STATE_UNSPECIFIED": 0,
+		"SPLIT_STATE_BUILDING":    1,
+		"SPLIT_STATE_READY":       2,
+		"SPLIT_STATE_ENDED":       3,
+		"SPLIT_STATE_DONE":        4,
+		"SPLIT_STATE_VOID":        5,
+	}
+)
+
+func (x SplitState) Enum() *SplitState {
+	p := new(SplitState)
+	*p = x
+	return p
+}
+
+func (x SplitState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SplitState) Descriptor() protoreflect.EnumDescriptor {
+	return file_metapb_meta_proto_enumTypes[3].Descriptor()
+}
+
+func (SplitState) Type() protoreflect.EnumType {
+	return &file_metapb_meta_proto_enumTypes[3]
+}
+
+func (x SplitState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SplitState.Descriptor instead.
+func (SplitState) EnumDescriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{3}
+}
+
 // Where a replica's log lives.
 type RaftLog int32
 
@@ -221,11 +284,11 @@ func (x RaftLog) String() string {
 }
 
 func (RaftLog) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[3].Descriptor()
+	return file_metapb_meta_proto_enumTypes[4].Descriptor()
 }
 
 func (RaftLog) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[3]
+	return &file_metapb_meta_proto_enumTypes[4]
 }
 
 func (x RaftLog) Number() protoreflect.EnumNumber {
@@ -234,7 +297,7 @@ func (x RaftLog) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RaftLog.Descriptor instead.
 func (RaftLog) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{3}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
 }
 
 // When the applied state is synced to disk.
@@ -277,11 +340,11 @@ func (x WalSync) String() string {
 }
 
 func (WalSync) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[4].Descriptor()
+	return file_metapb_meta_proto_enumTypes[5].Descriptor()
 }
 
 func (WalSync) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[4]
+	return &file_metapb_meta_proto_enumTypes[5]
 }
 
 func (x WalSync) Number() protoreflect.EnumNumber {
@@ -290,7 +353,7 @@ func (x WalSync) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WalSync.Descriptor instead.
 func (WalSync) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
 }
 
 // HashRange is an inclusive interval of the 32-bit hash space.
@@ -878,9 +941,14 @@ type Shard struct {
 	// Zero until the shard has been formed for the first time.
 	Generation uint32 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Every store that may host a voter.
-	Stores        []uint64   `protobuf:"varint,5,rep,packed,name=stores,proto3" json:"stores,omitempty"`
-	Formation     *Formation `protobuf:"bytes,6,opt,name=formation,proto3" json:"formation,omitempty"`
-	Seal          *Seal      `protobuf:"bytes,7,opt,name=seal,proto3" json:"seal,omitempty"`
+	Stores    []uint64   `protobuf:"varint,5,rep,packed,name=stores,proto3" json:"stores,omitempty"`
+	Formation *Formation `protobuf:"bytes,6,opt,name=formation,proto3" json:"formation,omitempty"`
+	Seal      *Seal      `protobuf:"bytes,7,opt,name=seal,proto3" json:"seal,omitempty"`
+	// The shard whose split created this one; zero for an initial shard. Until that split has
+	// ended, and for ever if it is void, a child has generation zero and no stores.
+	Parent uint64 `protobuf:"varint,8,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The latest attempt to split this shard. Stored from feature level 4 on.
+	Split         *Split `protobuf:"bytes,9,opt,name=split,proto3" json:"split,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -964,6 +1032,249 @@ func (x *Shard) GetSeal() *Seal {
 	return nil
 }
 
+func (x *Shard) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *Shard) GetSplit() *Split {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
+// Split is one attempt to replace a shard, the parent, by two children.
+type Split struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Counts the attempts of the parent, from 1.
+	Attempt uint64     `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	State   SplitState `protobuf:"varint,2,opt,name=state,proto3,enum=miruvor.meta.v1.SplitState" json:"state,omitempty"`
+	// Two, by ascending range. Each attempt has new IDs.
+	Children []*SplitChild `protobuf:"bytes,3,rep,name=children,proto3" json:"children,omitempty"`
+	// The attempt's log entries have no effect once the parent has a higher fence.
+	Fence *Fence `protobuf:"bytes,4,opt,name=fence,proto3" json:"fence,omitempty"`
+	// From ENDED on: the position of the parent's last entry, at which the children begin.
+	EndIndex uint64 `protobuf:"varint,5,opt,name=end_index,json=endIndex,proto3" json:"end_index,omitempty"`
+	EndTerm  uint64 `protobuf:"varint,6,opt,name=end_term,json=endTerm,proto3" json:"end_term,omitempty"`
+	// Why the attempt is void. In READY: why the placement driver is trying to make it so.
+	CancelReason string `protobuf:"bytes,7,opt,name=cancel_reason,json=cancelReason,proto3" json:"cancel_reason,omitempty"`
+	// The stores' copies differed.
+	Diverged bool `protobuf:"varint,8,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// The operation's number, the scheduler or "admin", and its reason.
+	Operation uint64 `protobuf:"varint,10,opt,name=operation,proto3" json:"operation,omitempty"`
+	By        string `protobuf:"bytes,11,opt,name=by,proto3" json:"by,omitempty"`
+	Why       string `protobuf:"bytes,12,opt,name=why,proto3" json:"why,omitempty"`
+	// Of the administrator's request.
+	Nonce uint64 `protobuf:"varint,13,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The parent's size when the attempt began.
+	Bytes uint64 `protobuf:"varint,14,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Wall clock of the placement driver. The second is set in DONE and VOID.
+	BeganMs       int64 `protobuf:"varint,15,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	EndedMs       int64 `protobuf:"varint,16,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Split) Reset() {
+	*x = Split{}
+	mi := &file_metapb_meta_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Split) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Split) ProtoMessage() {}
+
+func (x *Split) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Split.ProtoReflect.Descriptor instead.
+func (*Split) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Split) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Split) GetState() SplitState {
+	if x != nil {
+		return x.State
+	}
+	return SplitState_SPLIT_STATE_UNSPECIFIED
+}
+
+func (x *Split) GetChildren() []*SplitChild {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
+func (x *Split) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *Split) GetEndIndex() uint64 {
+	if x != nil {
+		return x.EndIndex
+	}
+	return 0
+}
+
+func (x *Split) GetEndTerm() uint64 {
+	if x != nil {
+		return x.EndTerm
+	}
+	return 0
+}
+
+func (x *Split) GetCancelReason() string {
+	if x != nil {
+		return x.CancelReason
+	}
+	return ""
+}
+
+func (x *Split) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+func (x *Split) GetOperation() uint64 {
+	if x != nil {
+		return x.Operation
+	}
+	return 0
+}
+
+func (x *Split) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Split) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+func (x *Split) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *Split) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Split) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *Split) GetEndedMs() int64 {
+	if x != nil {
+		return x.EndedMs
+	}
+	return 0
+}
+
+// SplitChild is one of the shards that replace a parent.
+type SplitChild struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Range *HashRange             `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	// From READY on: its first members.
+	Members       []*Peer `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitChild) Reset() {
+	*x = SplitChild{}
+	mi := &file_metapb_meta_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitChild) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitChild) ProtoMessage() {}
+
+func (x *SplitChild) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
+func (*SplitChild) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SplitChild) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *SplitChild) GetRange() *HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *SplitChild) GetMembers() []*Peer {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 // Durability sets which failures a cluster survives. It is fixed when the cluster is created;
 // unspecified fields mean the default.
 type Durability struct {
@@ -977,7 +1288,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1300,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1313,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Durability) GetRaftLog() RaftLog {
@@ -1038,7 +1349,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1361,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1374,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Reads) GetLease() bool {
@@ -1130,7 +1441,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\brecovery\x18\x03 \x01(\v2\x19.miruvor.meta.v1.RecoveryR\brecovery\"+\n" +
 	"\bRecovery\x12\x1f\n" +
 	"\vdead_stores\x18\x01 \x03(\x04R\n" +
-	"deadStores\"\x80\x02\n" +
+	"deadStores\"\xc6\x02\n" +
 	"\x05Shard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x18\n" +
@@ -1140,7 +1451,31 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"generation\x12\x16\n" +
 	"\x06stores\x18\x05 \x03(\x04R\x06stores\x128\n" +
 	"\tformation\x18\x06 \x01(\v2\x1a.miruvor.meta.v1.FormationR\tformation\x12)\n" +
-	"\x04seal\x18\a \x01(\v2\x15.miruvor.meta.v1.SealR\x04seal\"\xa7\x01\n" +
+	"\x04seal\x18\a \x01(\v2\x15.miruvor.meta.v1.SealR\x04seal\x12\x16\n" +
+	"\x06parent\x18\b \x01(\x04R\x06parent\x12,\n" +
+	"\x05split\x18\t \x01(\v2\x16.miruvor.meta.v1.SplitR\x05split\"\xd6\x03\n" +
+	"\x05Split\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\x04R\aattempt\x121\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1b.miruvor.meta.v1.SplitStateR\x05state\x127\n" +
+	"\bchildren\x18\x03 \x03(\v2\x1b.miruvor.meta.v1.SplitChildR\bchildren\x12,\n" +
+	"\x05fence\x18\x04 \x01(\v2\x16.miruvor.meta.v1.FenceR\x05fence\x12\x1b\n" +
+	"\tend_index\x18\x05 \x01(\x04R\bendIndex\x12\x19\n" +
+	"\bend_term\x18\x06 \x01(\x04R\aendTerm\x12#\n" +
+	"\rcancel_reason\x18\a \x01(\tR\fcancelReason\x12\x1a\n" +
+	"\bdiverged\x18\b \x01(\bR\bdiverged\x12\x1c\n" +
+	"\toperation\x18\n" +
+	" \x01(\x04R\toperation\x12\x0e\n" +
+	"\x02by\x18\v \x01(\tR\x02by\x12\x10\n" +
+	"\x03why\x18\f \x01(\tR\x03why\x12\x14\n" +
+	"\x05nonce\x18\r \x01(\x04R\x05nonce\x12\x14\n" +
+	"\x05bytes\x18\x0e \x01(\x04R\x05bytes\x12\x19\n" +
+	"\bbegan_ms\x18\x0f \x01(\x03R\abeganMs\x12\x19\n" +
+	"\bended_ms\x18\x10 \x01(\x03R\aendedMs\"\x85\x01\n" +
+	"\n" +
+	"SplitChild\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12/\n" +
+	"\amembers\x18\x03 \x03(\v2\x15.miruvor.meta.v1.PeerR\amembers\"\xa7\x01\n" +
 	"\n" +
 	"Durability\x123\n" +
 	"\braft_log\x18\x01 \x01(\x0e2\x18.miruvor.meta.v1.RaftLogR\araftLog\x123\n" +
@@ -1164,7 +1499,15 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\tSealState\x12\x1a\n" +
 	"\x16SEAL_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEAL_STATE_OPEN\x10\x01\x12\x16\n" +
-	"\x12SEAL_STATE_SEALING\x10\x02*K\n" +
+	"\x12SEAL_STATE_SEALING\x10\x02*\x9d\x01\n" +
+	"\n" +
+	"SplitState\x12\x1b\n" +
+	"\x17SPLIT_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14SPLIT_STATE_BUILDING\x10\x01\x12\x15\n" +
+	"\x11SPLIT_STATE_READY\x10\x02\x12\x15\n" +
+	"\x11SPLIT_STATE_ENDED\x10\x03\x12\x14\n" +
+	"\x10SPLIT_STATE_DONE\x10\x04\x12\x14\n" +
+	"\x10SPLIT_STATE_VOID\x10\x05*K\n" +
 	"\aRaftLog\x12\x18\n" +
 	"\x14RAFT_LOG_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fRAFT_LOG_MEMORY\x10\x01\x12\x11\n" +
@@ -1187,46 +1530,55 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 	return file_metapb_meta_proto_rawDescData
 }
 
-var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),      // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),    // 1: miruvor.meta.v1.StoreState
 	(SealState)(0),     // 2: miruvor.meta.v1.SealState
-	(RaftLog)(0),       // 3: miruvor.meta.v1.RaftLog
-	(WalSync)(0),       // 4: miruvor.meta.v1.WalSync
-	(*HashRange)(nil),  // 5: miruvor.meta.v1.HashRange
-	(*Epoch)(nil),      // 6: miruvor.meta.v1.Epoch
-	(*Peer)(nil),       // 7: miruvor.meta.v1.Peer
-	(*Store)(nil),      // 8: miruvor.meta.v1.Store
-	(*Fence)(nil),      // 9: miruvor.meta.v1.Fence
-	(*Formation)(nil),  // 10: miruvor.meta.v1.Formation
-	(*Seal)(nil),       // 11: miruvor.meta.v1.Seal
-	(*Recovery)(nil),   // 12: miruvor.meta.v1.Recovery
-	(*Shard)(nil),      // 13: miruvor.meta.v1.Shard
-	(*Durability)(nil), // 14: miruvor.meta.v1.Durability
-	(*Reads)(nil),      // 15: miruvor.meta.v1.Reads
-	nil,                // 16: miruvor.meta.v1.Store.LabelsEntry
-	nil,                // 17: miruvor.meta.v1.Store.GivenLabelsEntry
+	(SplitState)(0),    // 3: miruvor.meta.v1.SplitState
+	(RaftLog)(0),       // 4: miruvor.meta.v1.RaftLog
+	(WalSync)(0),       // 5: miruvor.meta.v1.WalSync
+	(*HashRange)(nil),  // 6: miruvor.meta.v1.HashRange
+	(*Epoch)(nil),      // 7: miruvor.meta.v1.Epoch
+	(*Peer)(nil),       // 8: miruvor.meta.v1.Peer
+	(*Store)(nil),      // 9: miruvor.meta.v1.Store
+	(*Fence)(nil),      // 10: miruvor.meta.v1.Fence
+	(*Formation)(nil),  // 11: miruvor.meta.v1.Formation
+	(*Seal)(nil),       // 12: miruvor.meta.v1.Seal
+	(*Recovery)(nil),   // 13: miruvor.meta.v1.Recovery
+	(*Shard)(nil),      // 14: miruvor.meta.v1.Shard
+	(*Split)(nil),      // 15: miruvor.meta.v1.Split
+	(*SplitChild)(nil), // 16: miruvor.meta.v1.SplitChild
+	(*Durability)(nil), // 17: miruvor.meta.v1.Durability
+	(*Reads)(nil),      // 18: miruvor.meta.v1.Reads
+	nil,                // 19: miruvor.meta.v1.Store.LabelsEntry
+	nil,                // 20: miruvor.meta.v1.Store.GivenLabelsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	16, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	17, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
-	7,  // 4: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
+	19, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	20, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	8,  // 4: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
 	2,  // 5: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	12, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	5,  // 7: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	10, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	11, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	3,  // 10: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	4,  // 11: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	6,  // 7: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	11, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	12, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	15, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	3,  // 11: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	16, // 12: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	10, // 13: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	6,  // 14: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	8,  // 15: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	4,  // 16: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	5,  // 17: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -1240,8 +1592,8 @@ func file_metapb_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   13,
+			NumEnums:      6,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -402,6 +402,140 @@ func (x *ChangeShardResponse) GetStatement() []string {
 	return nil
 }
 
+type SplitShardRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// Only check the request and report its consequences.
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Identifies the retries of one request. Zero: no deduplication.
+	Nonce uint64 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Accepts SplitShardResponse.consequence. Without it, a split that has one is refused.
+	Confirmed     bool `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitShardRequest) Reset() {
+	*x = SplitShardRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitShardRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitShardRequest) ProtoMessage() {}
+
+func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
+func (*SplitShardRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SplitShardRequest) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *SplitShardRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *SplitShardRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *SplitShardRequest) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
+type SplitShardResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The operation that was started, or would be. In a dry run it has no number and no children.
+	Operator *Operator `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
+	// What will happen, one sentence each.
+	Statement []string `protobuf:"bytes,2,rep,name=statement,proto3" json:"statement,omitempty"`
+	// What stops working for applications, and needs a confirmation; empty if nothing does.
+	Consequence   string `protobuf:"bytes,3,opt,name=consequence,proto3" json:"consequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitShardResponse) Reset() {
+	*x = SplitShardResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitShardResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitShardResponse) ProtoMessage() {}
+
+func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
+func (*SplitShardResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SplitShardResponse) GetOperator() *Operator {
+	if x != nil {
+		return x.Operator
+	}
+	return nil
+}
+
+func (x *SplitShardResponse) GetStatement() []string {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
+}
+
+func (x *SplitShardResponse) GetConsequence() string {
+	if x != nil {
+		return x.Consequence
+	}
+	return ""
+}
+
 type PlanBalanceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Supposes that this setting has changed; the plan then has all that would
@@ -413,7 +547,7 @@ type PlanBalanceRequest struct {
 
 func (x *PlanBalanceRequest) Reset() {
 	*x = PlanBalanceRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[4]
+	mi := &file_pdpb_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +559,7 @@ func (x *PlanBalanceRequest) String() string {
 func (*PlanBalanceRequest) ProtoMessage() {}
 
 func (x *PlanBalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[4]
+	mi := &file_pdpb_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +572,7 @@ func (x *PlanBalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBalanceRequest.ProtoReflect.Descriptor instead.
 func (*PlanBalanceRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlanBalanceRequest) GetSupposed() *SetConfigRequest {
@@ -461,7 +595,7 @@ type PlanBalanceResponse struct {
 
 func (x *PlanBalanceResponse) Reset() {
 	*x = PlanBalanceResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[5]
+	mi := &file_pdpb_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -473,7 +607,7 @@ func (x *PlanBalanceResponse) String() string {
 func (*PlanBalanceResponse) ProtoMessage() {}
 
 func (x *PlanBalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[5]
+	mi := &file_pdpb_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -486,7 +620,7 @@ func (x *PlanBalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBalanceResponse.ProtoReflect.Descriptor instead.
 func (*PlanBalanceResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{5}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PlanBalanceResponse) GetMoves() []*PlannedMove {
@@ -531,7 +665,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_pdpb_admin_proto_msgTypes[6]
+	mi := &file_pdpb_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +677,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[6]
+	mi := &file_pdpb_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +690,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PlannedMove) GetShard() uint64 {
@@ -613,7 +747,7 @@ type StoreLoad struct {
 
 func (x *StoreLoad) Reset() {
 	*x = StoreLoad{}
-	mi := &file_pdpb_admin_proto_msgTypes[7]
+	mi := &file_pdpb_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +759,7 @@ func (x *StoreLoad) String() string {
 func (*StoreLoad) ProtoMessage() {}
 
 func (x *StoreLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[7]
+	mi := &file_pdpb_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +772,7 @@ func (x *StoreLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreLoad.ProtoReflect.Descriptor instead.
 func (*StoreLoad) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StoreLoad) GetStore() uint64 {
@@ -691,15 +825,17 @@ type Operator struct {
 	BytesRate  uint64 `protobuf:"varint,13,opt,name=bytes_rate,json=bytesRate,proto3" json:"bytes_rate,omitempty"`
 	LeftMs     uint64 `protobuf:"varint,14,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
 	// Set once the operation has ended.
-	EndedMs       int64  `protobuf:"varint,15,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	Outcome       string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	EndedMs int64  `protobuf:"varint,15,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	Outcome string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Set if the operation is a split: the shards that replace this one.
+	Children      []uint64 `protobuf:"varint,17,rep,packed,name=children,proto3" json:"children,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operator) Reset() {
 	*x = Operator{}
-	mi := &file_pdpb_admin_proto_msgTypes[8]
+	mi := &file_pdpb_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +847,7 @@ func (x *Operator) String() string {
 func (*Operator) ProtoMessage() {}
 
 func (x *Operator) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[8]
+	mi := &file_pdpb_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +860,7 @@ func (x *Operator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operator.ProtoReflect.Descriptor instead.
 func (*Operator) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Operator) GetNumber() uint64 {
@@ -839,6 +975,13 @@ func (x *Operator) GetOutcome() string {
 	return ""
 }
 
+func (x *Operator) GetChildren() []uint64 {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
 type ListOperatorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also list up to this many finished operations, latest first.
@@ -849,7 +992,7 @@ type ListOperatorsRequest struct {
 
 func (x *ListOperatorsRequest) Reset() {
 	*x = ListOperatorsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[9]
+	mi := &file_pdpb_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +1004,7 @@ func (x *ListOperatorsRequest) String() string {
 func (*ListOperatorsRequest) ProtoMessage() {}
 
 func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[9]
+	mi := &file_pdpb_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +1017,7 @@ func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListOperatorsRequest) GetHistory() uint32 {
@@ -898,7 +1041,7 @@ type ListOperatorsResponse struct {
 
 func (x *ListOperatorsResponse) Reset() {
 	*x = ListOperatorsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[10]
+	mi := &file_pdpb_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +1053,7 @@ func (x *ListOperatorsResponse) String() string {
 func (*ListOperatorsResponse) ProtoMessage() {}
 
 func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[10]
+	mi := &file_pdpb_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1066,7 @@ func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListOperatorsResponse) GetRunning() []*Operator {
@@ -973,7 +1116,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_pdpb_admin_proto_msgTypes[11]
+	mi := &file_pdpb_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1128,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[11]
+	mi := &file_pdpb_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1141,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Wish) GetShard() uint64 {
@@ -1057,7 +1200,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_pdpb_admin_proto_msgTypes[12]
+	mi := &file_pdpb_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1212,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[12]
+	mi := &file_pdpb_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1225,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Drain) GetStore() uint64 {
@@ -1121,7 +1264,8 @@ func (x *Drain) GetEmpty() bool {
 }
 
 // Cancels the operation with this number, or the shard's administrator requests and running
-// operation.
+// operation. A split can be cancelled until the shard has ended. If that is imminent, the call
+// succeeds, and the operation's outcome shows which came first.
 type CancelOperatorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -1132,7 +1276,7 @@ type CancelOperatorRequest struct {
 
 func (x *CancelOperatorRequest) Reset() {
 	*x = CancelOperatorRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[13]
+	mi := &file_pdpb_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1288,7 @@ func (x *CancelOperatorRequest) String() string {
 func (*CancelOperatorRequest) ProtoMessage() {}
 
 func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[13]
+	mi := &file_pdpb_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1301,7 @@ func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperatorRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelOperatorRequest) GetNumber() uint64 {
@@ -1182,7 +1326,7 @@ type CancelOperatorResponse struct {
 
 func (x *CancelOperatorResponse) Reset() {
 	*x = CancelOperatorResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[14]
+	mi := &file_pdpb_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1338,7 @@ func (x *CancelOperatorResponse) String() string {
 func (*CancelOperatorResponse) ProtoMessage() {}
 
 func (x *CancelOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[14]
+	mi := &file_pdpb_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1351,7 @@ func (x *CancelOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperatorResponse.ProtoReflect.Descriptor instead.
 func (*CancelOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type ListSchedulersRequest struct {
@@ -1218,7 +1362,7 @@ type ListSchedulersRequest struct {
 
 func (x *ListSchedulersRequest) Reset() {
 	*x = ListSchedulersRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[15]
+	mi := &file_pdpb_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1374,7 @@ func (x *ListSchedulersRequest) String() string {
 func (*ListSchedulersRequest) ProtoMessage() {}
 
 func (x *ListSchedulersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[15]
+	mi := &file_pdpb_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1387,7 @@ func (x *ListSchedulersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulersRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulersRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{17}
 }
 
 type ListSchedulersResponse struct {
@@ -1257,7 +1401,7 @@ type ListSchedulersResponse struct {
 
 func (x *ListSchedulersResponse) Reset() {
 	*x = ListSchedulersResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[16]
+	mi := &file_pdpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1413,7 @@ func (x *ListSchedulersResponse) String() string {
 func (*ListSchedulersResponse) ProtoMessage() {}
 
 func (x *ListSchedulersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[16]
+	mi := &file_pdpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1426,7 @@ func (x *ListSchedulersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulersResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulersResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListSchedulersResponse) GetSchedulers() []*Scheduler {
@@ -1313,7 +1457,7 @@ type Scheduler struct {
 
 func (x *Scheduler) Reset() {
 	*x = Scheduler{}
-	mi := &file_pdpb_admin_proto_msgTypes[17]
+	mi := &file_pdpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1469,7 @@ func (x *Scheduler) String() string {
 func (*Scheduler) ProtoMessage() {}
 
 func (x *Scheduler) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[17]
+	mi := &file_pdpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1482,7 @@ func (x *Scheduler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scheduler.ProtoReflect.Descriptor instead.
 func (*Scheduler) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Scheduler) GetName() string {
@@ -1389,7 +1533,7 @@ type SteerSchedulerRequest struct {
 
 func (x *SteerSchedulerRequest) Reset() {
 	*x = SteerSchedulerRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[18]
+	mi := &file_pdpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1545,7 @@ func (x *SteerSchedulerRequest) String() string {
 func (*SteerSchedulerRequest) ProtoMessage() {}
 
 func (x *SteerSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[18]
+	mi := &file_pdpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1558,7 @@ func (x *SteerSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*SteerSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SteerSchedulerRequest) GetName() string {
@@ -1446,7 +1590,7 @@ type SteerSchedulerResponse struct {
 
 func (x *SteerSchedulerResponse) Reset() {
 	*x = SteerSchedulerResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[19]
+	mi := &file_pdpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1602,7 @@ func (x *SteerSchedulerResponse) String() string {
 func (*SteerSchedulerResponse) ProtoMessage() {}
 
 func (x *SteerSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[19]
+	mi := &file_pdpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1615,7 @@ func (x *SteerSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*SteerSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type WhyRequest struct {
@@ -1484,7 +1628,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[20]
+	mi := &file_pdpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1640,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[20]
+	mi := &file_pdpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1653,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WhyRequest) GetShard() uint64 {
@@ -1535,7 +1679,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[21]
+	mi := &file_pdpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1691,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[21]
+	mi := &file_pdpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1704,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WhyResponse) GetRemarks() []*Remark {
@@ -1581,7 +1725,7 @@ type Remark struct {
 
 func (x *Remark) Reset() {
 	*x = Remark{}
-	mi := &file_pdpb_admin_proto_msgTypes[22]
+	mi := &file_pdpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1737,7 @@ func (x *Remark) String() string {
 func (*Remark) ProtoMessage() {}
 
 func (x *Remark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[22]
+	mi := &file_pdpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1750,7 @@ func (x *Remark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remark.ProtoReflect.Descriptor instead.
 func (*Remark) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Remark) GetScheduler() string {
@@ -1642,7 +1786,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_pdpb_admin_proto_msgTypes[23]
+	mi := &file_pdpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1798,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[23]
+	mi := &file_pdpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1811,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Verdict) GetStore() uint64 {
@@ -1699,7 +1843,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[24]
+	mi := &file_pdpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1855,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[24]
+	mi := &file_pdpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1868,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 type GetConfigResponse struct {
@@ -1736,7 +1880,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[25]
+	mi := &file_pdpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1892,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[25]
+	mi := &file_pdpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1905,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1783,7 +1927,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_pdpb_admin_proto_msgTypes[26]
+	mi := &file_pdpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1939,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[26]
+	mi := &file_pdpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1952,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Setting) GetName() string {
@@ -1850,7 +1994,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[27]
+	mi := &file_pdpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2006,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[27]
+	mi := &file_pdpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2019,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -1902,7 +2046,7 @@ type SetConfigResponse struct {
 
 func (x *SetConfigResponse) Reset() {
 	*x = SetConfigResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[28]
+	mi := &file_pdpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +2058,7 @@ func (x *SetConfigResponse) String() string {
 func (*SetConfigResponse) ProtoMessage() {}
 
 func (x *SetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[28]
+	mi := &file_pdpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +2071,7 @@ func (x *SetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigResponse.ProtoReflect.Descriptor instead.
 func (*SetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetConfigResponse) GetStatement() []string {
@@ -1951,7 +2095,7 @@ type Steering struct {
 
 func (x *Steering) Reset() {
 	*x = Steering{}
-	mi := &file_pdpb_admin_proto_msgTypes[29]
+	mi := &file_pdpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2107,7 @@ func (x *Steering) String() string {
 func (*Steering) ProtoMessage() {}
 
 func (x *Steering) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[29]
+	mi := &file_pdpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2120,7 @@ func (x *Steering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Steering.ProtoReflect.Descriptor instead.
 func (*Steering) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Steering) GetSettings() map[string]string {
@@ -2008,7 +2152,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[30]
+	mi := &file_pdpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2164,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[30]
+	mi := &file_pdpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2177,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 type RaiseLevelResponse struct {
@@ -2044,7 +2188,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[31]
+	mi := &file_pdpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2200,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[31]
+	mi := &file_pdpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2213,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 type GrantStopRequest struct {
@@ -2081,7 +2225,7 @@ type GrantStopRequest struct {
 
 func (x *GrantStopRequest) Reset() {
 	*x = GrantStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[32]
+	mi := &file_pdpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2237,7 @@ func (x *GrantStopRequest) String() string {
 func (*GrantStopRequest) ProtoMessage() {}
 
 func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[32]
+	mi := &file_pdpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2250,7 @@ func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopRequest.ProtoReflect.Descriptor instead.
 func (*GrantStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GrantStopRequest) GetStore() uint64 {
@@ -2128,7 +2272,7 @@ type GrantStopResponse struct {
 
 func (x *GrantStopResponse) Reset() {
 	*x = GrantStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[33]
+	mi := &file_pdpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2284,7 @@ func (x *GrantStopResponse) String() string {
 func (*GrantStopResponse) ProtoMessage() {}
 
 func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[33]
+	mi := &file_pdpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2297,7 @@ func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopResponse.ProtoReflect.Descriptor instead.
 func (*GrantStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GrantStopResponse) GetObstacle() string {
@@ -2179,7 +2323,7 @@ type ReleaseStopRequest struct {
 
 func (x *ReleaseStopRequest) Reset() {
 	*x = ReleaseStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[34]
+	mi := &file_pdpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2335,7 @@ func (x *ReleaseStopRequest) String() string {
 func (*ReleaseStopRequest) ProtoMessage() {}
 
 func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[34]
+	mi := &file_pdpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2348,7 @@ func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReleaseStopRequest) GetStore() uint64 {
@@ -2222,7 +2366,7 @@ type ReleaseStopResponse struct {
 
 func (x *ReleaseStopResponse) Reset() {
 	*x = ReleaseStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[35]
+	mi := &file_pdpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2234,7 +2378,7 @@ func (x *ReleaseStopResponse) String() string {
 func (*ReleaseStopResponse) ProtoMessage() {}
 
 func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[35]
+	mi := &file_pdpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2247,7 +2391,7 @@ func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 type ForgetRouterRequest struct {
@@ -2259,7 +2403,7 @@ type ForgetRouterRequest struct {
 
 func (x *ForgetRouterRequest) Reset() {
 	*x = ForgetRouterRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2415,7 @@ func (x *ForgetRouterRequest) String() string {
 func (*ForgetRouterRequest) ProtoMessage() {}
 
 func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2428,7 @@ func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRouterRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ForgetRouterRequest) GetAddr() string {
@@ -2302,7 +2446,7 @@ type ForgetRouterResponse struct {
 
 func (x *ForgetRouterResponse) Reset() {
 	*x = ForgetRouterResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2458,7 @@ func (x *ForgetRouterResponse) String() string {
 func (*ForgetRouterResponse) ProtoMessage() {}
 
 func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2471,7 @@ func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 var File_pdpb_admin_proto protoreflect.FileDescriptor
@@ -2355,7 +2499,16 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\"h\n" +
 	"\x13ChangeShardResponse\x123\n" +
 	"\boperator\x18\x01 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x1c\n" +
-	"\tstatement\x18\x02 \x03(\tR\tstatement\"Q\n" +
+	"\tstatement\x18\x02 \x03(\tR\tstatement\"v\n" +
+	"\x11SplitShardRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x1c\n" +
+	"\tconfirmed\x18\x04 \x01(\bR\tconfirmed\"\x89\x01\n" +
+	"\x12SplitShardResponse\x123\n" +
+	"\boperator\x18\x01 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x1c\n" +
+	"\tstatement\x18\x02 \x03(\tR\tstatement\x12 \n" +
+	"\vconsequence\x18\x03 \x01(\tR\vconsequence\"Q\n" +
 	"\x12PlanBalanceRequest\x12;\n" +
 	"\bsupposed\x18\x01 \x01(\v2\x1f.miruvor.pd.v1.SetConfigRequestR\bsupposed\"\xbb\x01\n" +
 	"\x13PlanBalanceResponse\x120\n" +
@@ -2374,7 +2527,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12\x18\n" +
 	"\aleaders\x18\x03 \x01(\rR\aleaders\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\x86\x03\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xa2\x03\n" +
 	"\bOperator\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x0e\n" +
@@ -2395,7 +2548,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"bytes_rate\x18\r \x01(\x04R\tbytesRate\x12\x17\n" +
 	"\aleft_ms\x18\x0e \x01(\x04R\x06leftMs\x12\x19\n" +
 	"\bended_ms\x18\x0f \x01(\x03R\aendedMs\x12\x18\n" +
-	"\aoutcome\x18\x10 \x01(\tR\aoutcome\"0\n" +
+	"\aoutcome\x18\x10 \x01(\tR\aoutcome\x12\x1a\n" +
+	"\bchildren\x18\x11 \x03(\x04R\bchildren\"0\n" +
 	"\x14ListOperatorsRequest\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\rR\ahistory\"\xd8\x01\n" +
 	"\x15ListOperatorsResponse\x121\n" +
@@ -2502,11 +2656,14 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xb3\t\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\x86\n" +
+	"\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
-	"\vChangeShard\x12!.miruvor.pd.v1.ChangeShardRequest\x1a\".miruvor.pd.v1.ChangeShardResponse\x12T\n" +
+	"\vChangeShard\x12!.miruvor.pd.v1.ChangeShardRequest\x1a\".miruvor.pd.v1.ChangeShardResponse\x12Q\n" +
+	"\n" +
+	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12T\n" +
 	"\vPlanBalance\x12!.miruvor.pd.v1.PlanBalanceRequest\x1a\".miruvor.pd.v1.PlanBalanceResponse\x12Z\n" +
 	"\rListOperators\x12#.miruvor.pd.v1.ListOperatorsRequest\x1a$.miruvor.pd.v1.ListOperatorsResponse\x12]\n" +
 	"\x0eCancelOperator\x12$.miruvor.pd.v1.CancelOperatorRequest\x1a%.miruvor.pd.v1.CancelOperatorResponse\x12]\n" +
@@ -2534,7 +2691,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),               // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),               // 1: miruvor.pd.v1.ShardAction
@@ -2542,98 +2699,103 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*SteerStoreResponse)(nil),     // 3: miruvor.pd.v1.SteerStoreResponse
 	(*ChangeShardRequest)(nil),     // 4: miruvor.pd.v1.ChangeShardRequest
 	(*ChangeShardResponse)(nil),    // 5: miruvor.pd.v1.ChangeShardResponse
-	(*PlanBalanceRequest)(nil),     // 6: miruvor.pd.v1.PlanBalanceRequest
-	(*PlanBalanceResponse)(nil),    // 7: miruvor.pd.v1.PlanBalanceResponse
-	(*PlannedMove)(nil),            // 8: miruvor.pd.v1.PlannedMove
-	(*StoreLoad)(nil),              // 9: miruvor.pd.v1.StoreLoad
-	(*Operator)(nil),               // 10: miruvor.pd.v1.Operator
-	(*ListOperatorsRequest)(nil),   // 11: miruvor.pd.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),  // 12: miruvor.pd.v1.ListOperatorsResponse
-	(*Wish)(nil),                   // 13: miruvor.pd.v1.Wish
-	(*Drain)(nil),                  // 14: miruvor.pd.v1.Drain
-	(*CancelOperatorRequest)(nil),  // 15: miruvor.pd.v1.CancelOperatorRequest
-	(*CancelOperatorResponse)(nil), // 16: miruvor.pd.v1.CancelOperatorResponse
-	(*ListSchedulersRequest)(nil),  // 17: miruvor.pd.v1.ListSchedulersRequest
-	(*ListSchedulersResponse)(nil), // 18: miruvor.pd.v1.ListSchedulersResponse
-	(*Scheduler)(nil),              // 19: miruvor.pd.v1.Scheduler
-	(*SteerSchedulerRequest)(nil),  // 20: miruvor.pd.v1.SteerSchedulerRequest
-	(*SteerSchedulerResponse)(nil), // 21: miruvor.pd.v1.SteerSchedulerResponse
-	(*WhyRequest)(nil),             // 22: miruvor.pd.v1.WhyRequest
-	(*WhyResponse)(nil),            // 23: miruvor.pd.v1.WhyResponse
-	(*Remark)(nil),                 // 24: miruvor.pd.v1.Remark
-	(*Verdict)(nil),                // 25: miruvor.pd.v1.Verdict
-	(*GetConfigRequest)(nil),       // 26: miruvor.pd.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),      // 27: miruvor.pd.v1.GetConfigResponse
-	(*Setting)(nil),                // 28: miruvor.pd.v1.Setting
-	(*SetConfigRequest)(nil),       // 29: miruvor.pd.v1.SetConfigRequest
-	(*SetConfigResponse)(nil),      // 30: miruvor.pd.v1.SetConfigResponse
-	(*Steering)(nil),               // 31: miruvor.pd.v1.Steering
-	(*RaiseLevelRequest)(nil),      // 32: miruvor.pd.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),     // 33: miruvor.pd.v1.RaiseLevelResponse
-	(*GrantStopRequest)(nil),       // 34: miruvor.pd.v1.GrantStopRequest
-	(*GrantStopResponse)(nil),      // 35: miruvor.pd.v1.GrantStopResponse
-	(*ReleaseStopRequest)(nil),     // 36: miruvor.pd.v1.ReleaseStopRequest
-	(*ReleaseStopResponse)(nil),    // 37: miruvor.pd.v1.ReleaseStopResponse
-	(*ForgetRouterRequest)(nil),    // 38: miruvor.pd.v1.ForgetRouterRequest
-	(*ForgetRouterResponse)(nil),   // 39: miruvor.pd.v1.ForgetRouterResponse
-	nil,                            // 40: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                            // 41: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                            // 42: miruvor.pd.v1.Steering.PausedEntry
+	(*SplitShardRequest)(nil),      // 6: miruvor.pd.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),     // 7: miruvor.pd.v1.SplitShardResponse
+	(*PlanBalanceRequest)(nil),     // 8: miruvor.pd.v1.PlanBalanceRequest
+	(*PlanBalanceResponse)(nil),    // 9: miruvor.pd.v1.PlanBalanceResponse
+	(*PlannedMove)(nil),            // 10: miruvor.pd.v1.PlannedMove
+	(*StoreLoad)(nil),              // 11: miruvor.pd.v1.StoreLoad
+	(*Operator)(nil),               // 12: miruvor.pd.v1.Operator
+	(*ListOperatorsRequest)(nil),   // 13: miruvor.pd.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),  // 14: miruvor.pd.v1.ListOperatorsResponse
+	(*Wish)(nil),                   // 15: miruvor.pd.v1.Wish
+	(*Drain)(nil),                  // 16: miruvor.pd.v1.Drain
+	(*CancelOperatorRequest)(nil),  // 17: miruvor.pd.v1.CancelOperatorRequest
+	(*CancelOperatorResponse)(nil), // 18: miruvor.pd.v1.CancelOperatorResponse
+	(*ListSchedulersRequest)(nil),  // 19: miruvor.pd.v1.ListSchedulersRequest
+	(*ListSchedulersResponse)(nil), // 20: miruvor.pd.v1.ListSchedulersResponse
+	(*Scheduler)(nil),              // 21: miruvor.pd.v1.Scheduler
+	(*SteerSchedulerRequest)(nil),  // 22: miruvor.pd.v1.SteerSchedulerRequest
+	(*SteerSchedulerResponse)(nil), // 23: miruvor.pd.v1.SteerSchedulerResponse
+	(*WhyRequest)(nil),             // 24: miruvor.pd.v1.WhyRequest
+	(*WhyResponse)(nil),            // 25: miruvor.pd.v1.WhyResponse
+	(*Remark)(nil),                 // 26: miruvor.pd.v1.Remark
+	(*Verdict)(nil),                // 27: miruvor.pd.v1.Verdict
+	(*GetConfigRequest)(nil),       // 28: miruvor.pd.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),      // 29: miruvor.pd.v1.GetConfigResponse
+	(*Setting)(nil),                // 30: miruvor.pd.v1.Setting
+	(*SetConfigRequest)(nil),       // 31: miruvor.pd.v1.SetConfigRequest
+	(*SetConfigResponse)(nil),      // 32: miruvor.pd.v1.SetConfigResponse
+	(*Steering)(nil),               // 33: miruvor.pd.v1.Steering
+	(*RaiseLevelRequest)(nil),      // 34: miruvor.pd.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),     // 35: miruvor.pd.v1.RaiseLevelResponse
+	(*GrantStopRequest)(nil),       // 36: miruvor.pd.v1.GrantStopRequest
+	(*GrantStopResponse)(nil),      // 37: miruvor.pd.v1.GrantStopResponse
+	(*ReleaseStopRequest)(nil),     // 38: miruvor.pd.v1.ReleaseStopRequest
+	(*ReleaseStopResponse)(nil),    // 39: miruvor.pd.v1.ReleaseStopResponse
+	(*ForgetRouterRequest)(nil),    // 40: miruvor.pd.v1.ForgetRouterRequest
+	(*ForgetRouterResponse)(nil),   // 41: miruvor.pd.v1.ForgetRouterResponse
+	nil,                            // 42: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                            // 43: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                            // 44: miruvor.pd.v1.Steering.PausedEntry
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	40, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	42, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
-	10, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
-	29, // 4: miruvor.pd.v1.PlanBalanceRequest.supposed:type_name -> miruvor.pd.v1.SetConfigRequest
-	8,  // 5: miruvor.pd.v1.PlanBalanceResponse.moves:type_name -> miruvor.pd.v1.PlannedMove
-	9,  // 6: miruvor.pd.v1.PlanBalanceResponse.before:type_name -> miruvor.pd.v1.StoreLoad
-	9,  // 7: miruvor.pd.v1.PlanBalanceResponse.after:type_name -> miruvor.pd.v1.StoreLoad
-	10, // 8: miruvor.pd.v1.ListOperatorsResponse.running:type_name -> miruvor.pd.v1.Operator
-	10, // 9: miruvor.pd.v1.ListOperatorsResponse.history:type_name -> miruvor.pd.v1.Operator
-	13, // 10: miruvor.pd.v1.ListOperatorsResponse.wishes:type_name -> miruvor.pd.v1.Wish
-	14, // 11: miruvor.pd.v1.ListOperatorsResponse.drains:type_name -> miruvor.pd.v1.Drain
-	1,  // 12: miruvor.pd.v1.Wish.action:type_name -> miruvor.pd.v1.ShardAction
-	19, // 13: miruvor.pd.v1.ListSchedulersResponse.schedulers:type_name -> miruvor.pd.v1.Scheduler
-	24, // 14: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
-	25, // 15: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
-	28, // 16: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	41, // 17: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	42, // 18: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
-	13, // 19: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	2,  // 20: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
-	4,  // 21: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
-	6,  // 22: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	11, // 23: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	15, // 24: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	17, // 25: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	20, // 26: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	22, // 27: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	26, // 28: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	29, // 29: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	32, // 30: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	34, // 31: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	36, // 32: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	38, // 33: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	3,  // 34: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 35: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 36: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	12, // 37: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	16, // 38: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	18, // 39: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	21, // 40: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	23, // 41: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	27, // 42: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	30, // 43: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	33, // 44: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	35, // 45: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	37, // 46: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	39, // 47: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	34, // [34:48] is the sub-list for method output_type
-	20, // [20:34] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	12, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
+	12, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
+	31, // 5: miruvor.pd.v1.PlanBalanceRequest.supposed:type_name -> miruvor.pd.v1.SetConfigRequest
+	10, // 6: miruvor.pd.v1.PlanBalanceResponse.moves:type_name -> miruvor.pd.v1.PlannedMove
+	11, // 7: miruvor.pd.v1.PlanBalanceResponse.before:type_name -> miruvor.pd.v1.StoreLoad
+	11, // 8: miruvor.pd.v1.PlanBalanceResponse.after:type_name -> miruvor.pd.v1.StoreLoad
+	12, // 9: miruvor.pd.v1.ListOperatorsResponse.running:type_name -> miruvor.pd.v1.Operator
+	12, // 10: miruvor.pd.v1.ListOperatorsResponse.history:type_name -> miruvor.pd.v1.Operator
+	15, // 11: miruvor.pd.v1.ListOperatorsResponse.wishes:type_name -> miruvor.pd.v1.Wish
+	16, // 12: miruvor.pd.v1.ListOperatorsResponse.drains:type_name -> miruvor.pd.v1.Drain
+	1,  // 13: miruvor.pd.v1.Wish.action:type_name -> miruvor.pd.v1.ShardAction
+	21, // 14: miruvor.pd.v1.ListSchedulersResponse.schedulers:type_name -> miruvor.pd.v1.Scheduler
+	26, // 15: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
+	27, // 16: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
+	30, // 17: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
+	43, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	44, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	15, // 20: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
+	2,  // 21: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
+	4,  // 22: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
+	6,  // 23: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
+	8,  // 24: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	13, // 25: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	17, // 26: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	19, // 27: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	22, // 28: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	24, // 29: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	28, // 30: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	31, // 31: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	34, // 32: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	36, // 33: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	38, // 34: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	40, // 35: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	3,  // 36: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 37: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 38: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 39: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 40: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 41: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 42: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 43: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 44: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 45: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 46: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 47: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 48: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 49: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 50: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	36, // [36:51] is the sub-list for method output_type
+	21, // [21:36] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_admin_proto_init() }
@@ -2647,7 +2809,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   41,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Placement_SteerStore_FullMethodName     = "/miruvor.pd.v1.Placement/SteerStore"
 	Placement_ChangeShard_FullMethodName    = "/miruvor.pd.v1.Placement/ChangeShard"
+	Placement_SplitShard_FullMethodName     = "/miruvor.pd.v1.Placement/SplitShard"
 	Placement_PlanBalance_FullMethodName    = "/miruvor.pd.v1.Placement/PlanBalance"
 	Placement_ListOperators_FullMethodName  = "/miruvor.pd.v1.Placement/ListOperators"
 	Placement_CancelOperator_FullMethodName = "/miruvor.pd.v1.Placement/CancelOperator"
@@ -49,6 +50,9 @@ type PlacementClient interface {
 	// Change the replicas or the leader of one shard. The request persists across placement driver
 	// failovers until it completes or expires.
 	ChangeShard(ctx context.Context, in *ChangeShardRequest, opts ...grpc.CallOption) (*ChangeShardResponse, error)
+	// Replace a shard by two that have half of its hash range each. The call returns once the split
+	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
+	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
 	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
@@ -94,6 +98,16 @@ func (c *placementClient) ChangeShard(ctx context.Context, in *ChangeShardReques
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeShardResponse)
 	err := c.cc.Invoke(ctx, Placement_ChangeShard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SplitShardResponse)
+	err := c.cc.Invoke(ctx, Placement_SplitShard_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -232,6 +246,9 @@ type PlacementServer interface {
 	// Change the replicas or the leader of one shard. The request persists across placement driver
 	// failovers until it completes or expires.
 	ChangeShard(context.Context, *ChangeShardRequest) (*ChangeShardResponse, error)
+	// Replace a shard by two that have half of its hash range each. The call returns once the split
+	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
+	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
 	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
@@ -268,6 +285,9 @@ func (UnimplementedPlacementServer) SteerStore(context.Context, *SteerStoreReque
 }
 func (UnimplementedPlacementServer) ChangeShard(context.Context, *ChangeShardRequest) (*ChangeShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeShard not implemented")
+}
+func (UnimplementedPlacementServer) SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SplitShard not implemented")
 }
 func (UnimplementedPlacementServer) PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanBalance not implemented")
@@ -358,6 +378,24 @@ func _Placement_ChangeShard_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).ChangeShard(ctx, req.(*ChangeShardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_SplitShard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SplitShardRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).SplitShard(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_SplitShard_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).SplitShard(ctx, req.(*SplitShardRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -592,6 +630,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeShard",
 			Handler:    _Placement_ChangeShard_Handler,
+		},
+		{
+			MethodName: "SplitShard",
+			Handler:    _Placement_SplitShard_Handler,
 		},
 		{
 			MethodName: "PlanBalance",

@@ -41,6 +41,8 @@ const (
 	ReplicaState_REPLICA_STATE_REMOVED ReplicaState = 8
 	// Stopped because its generation ends. It runs again when the shard is recovered.
 	ReplicaState_REPLICA_STATE_SEALED ReplicaState = 5
+	// The child of a split: it has a replica ID, and begins when its parent ends.
+	ReplicaState_REPLICA_STATE_BUILDING ReplicaState = 9
 )
 
 // Enum value maps for ReplicaState.
@@ -54,6 +56,7 @@ var (
 		7: "REPLICA_STATE_WAITING",
 		8: "REPLICA_STATE_REMOVED",
 		5: "REPLICA_STATE_SEALED",
+		9: "REPLICA_STATE_BUILDING",
 	}
 	ReplicaState_value = map[string]int32{
 		"REPLICA_STATE_UNSPECIFIED":    0,
@@ -64,6 +67,7 @@ var (
 		"REPLICA_STATE_WAITING":        7,
 		"REPLICA_STATE_REMOVED":        8,
 		"REPLICA_STATE_SEALED":         5,
+		"REPLICA_STATE_BUILDING":       9,
 	}
 )
 
@@ -92,6 +96,64 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
 	return file_pdpb_pd_proto_rawDescGZIP(), []int{0}
+}
+
+type SplitStage int32
+
+const (
+	SplitStage_SPLIT_STAGE_UNSPECIFIED SplitStage = 0
+	// The children have replica IDs.
+	SplitStage_SPLIT_STAGE_PREPARED SplitStage = 1
+	SplitStage_SPLIT_STAGE_COPYING  SplitStage = 2
+	// The copy is durable, and follows the parent's writes.
+	SplitStage_SPLIT_STAGE_COPIED SplitStage = 3
+	// The store has refused the attempt or lost its copy.
+	SplitStage_SPLIT_STAGE_FAILED SplitStage = 4
+)
+
+// Enum value maps for SplitStage.
+var (
+	SplitStage_name = map[int32]string{
+		0: "SPLIT_STAGE_UNSPECIFIED",
+		1: "SPLIT_STAGE_PREPARED",
+		2: "SPLIT_STAGE_COPYING",
+		3: "SPLIT_STAGE_COPIED",
+		4: "SPLIT_STAGE_FAILED",
+	}
+	SplitStage_value = map[string]int32{
+		"SPLIT_STAGE_UNSPECIFIED": 0,
+		"SPLIT_STAGE_PREPARED":    1,
+		"SPLIT_STAGE_COPYING":     2,
+		"SPLIT_STAGE_COPIED":      3,
+		"SPLIT_STAGE_FAILED":      4,
+	}
+)
+
+func (x SplitStage) Enum() *SplitStage {
+	p := new(SplitStage)
+	*p = x
+	return p
+}
+
+func (x SplitStage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SplitStage) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_pd_proto_enumTypes[1].Descriptor()
+}
+
+func (SplitStage) Type() protoreflect.EnumType {
+	return &file_pdpb_pd_proto_enumTypes[1]
+}
+
+func (x SplitStage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SplitStage.Descriptor instead.
+func (SplitStage) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{1}
 }
 
 type PeerChangeKind int32
@@ -132,11 +194,11 @@ func (x PeerChangeKind) String() string {
 }
 
 func (PeerChangeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_pdpb_pd_proto_enumTypes[1].Descriptor()
+	return file_pdpb_pd_proto_enumTypes[2].Descriptor()
 }
 
 func (PeerChangeKind) Type() protoreflect.EnumType {
-	return &file_pdpb_pd_proto_enumTypes[1]
+	return &file_pdpb_pd_proto_enumTypes[2]
 }
 
 func (x PeerChangeKind) Number() protoreflect.EnumNumber {
@@ -145,7 +207,7 @@ func (x PeerChangeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PeerChangeKind.Descriptor instead.
 func (PeerChangeKind) EnumDescriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{2}
 }
 
 type DiscoverRequest struct {
@@ -664,7 +726,12 @@ type ReplicaReport struct {
 	ReadsServed  uint64 `protobuf:"varint,60,opt,name=reads_served,json=readsServed,proto3" json:"reads_served,omitempty"`
 	WritesServed uint64 `protobuf:"varint,61,opt,name=writes_served,json=writesServed,proto3" json:"writes_served,omitempty"`
 	// The feature level of the applied state; unset means 1.
-	Level         uint32 `protobuf:"varint,38,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,38,opt,name=level,proto3" json:"level,omitempty"`
+	// From a parent: how far this store has copied it.
+	Split *SplitReport `protobuf:"bytes,70,opt,name=split,proto3" json:"split,omitempty"`
+	// From a parent whose end is synced here, and from a child that has begun here and was never
+	// recovered.
+	End           *EndProof `protobuf:"bytes,71,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -895,6 +962,269 @@ func (x *ReplicaReport) GetLevel() uint32 {
 	return 0
 }
 
+func (x *ReplicaReport) GetSplit() *SplitReport {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
+func (x *ReplicaReport) GetEnd() *EndProof {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+// SplitReport is one store's part in an attempt to split a shard.
+type SplitReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first child, which identifies the attempt.
+	Child uint64     `protobuf:"varint,1,opt,name=child,proto3" json:"child,omitempty"`
+	Stage SplitStage `protobuf:"varint,2,opt,name=stage,proto3,enum=miruvor.pd.v1.SplitStage" json:"stage,omitempty"`
+	// With FAILED.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Estimates of the part of the parent that is copied, and of the whole.
+	CopiedBytes uint64 `protobuf:"varint,4,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	TotalBytes  uint64 `protobuf:"varint,5,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// The parent's writes that the copy has yet to follow.
+	BacklogBytes uint64 `protobuf:"varint,6,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
+	// With COPIED: the index at which the copy was taken, and what each child got. They are equal
+	// on all stores.
+	MarkIndex     uint64         `protobuf:"varint,7,opt,name=mark_index,json=markIndex,proto3" json:"mark_index,omitempty"`
+	Copies        []*CopySummary `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitReport) Reset() {
+	*x = SplitReport{}
+	mi := &file_pdpb_pd_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitReport) ProtoMessage() {}
+
+func (x *SplitReport) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitReport.ProtoReflect.Descriptor instead.
+func (*SplitReport) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SplitReport) GetChild() uint64 {
+	if x != nil {
+		return x.Child
+	}
+	return 0
+}
+
+func (x *SplitReport) GetStage() SplitStage {
+	if x != nil {
+		return x.Stage
+	}
+	return SplitStage_SPLIT_STAGE_UNSPECIFIED
+}
+
+func (x *SplitReport) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *SplitReport) GetCopiedBytes() uint64 {
+	if x != nil {
+		return x.CopiedBytes
+	}
+	return 0
+}
+
+func (x *SplitReport) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *SplitReport) GetBacklogBytes() uint64 {
+	if x != nil {
+		return x.BacklogBytes
+	}
+	return 0
+}
+
+func (x *SplitReport) GetMarkIndex() uint64 {
+	if x != nil {
+		return x.MarkIndex
+	}
+	return 0
+}
+
+func (x *SplitReport) GetCopies() []*CopySummary {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// CopySummary describes the records that were copied into a child.
+type CopySummary struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Records  uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	Expiries uint64                 `protobuf:"varint,2,opt,name=expiries,proto3" json:"expiries,omitempty"`
+	// The sum of a hash of each record.
+	Sum           uint64 `protobuf:"fixed64,3,opt,name=sum,proto3" json:"sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopySummary) Reset() {
+	*x = CopySummary{}
+	mi := &file_pdpb_pd_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopySummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopySummary) ProtoMessage() {}
+
+func (x *CopySummary) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopySummary.ProtoReflect.Descriptor instead.
+func (*CopySummary) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CopySummary) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *CopySummary) GetExpiries() uint64 {
+	if x != nil {
+		return x.Expiries
+	}
+	return 0
+}
+
+func (x *CopySummary) GetSum() uint64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+// EndProof says that a shard has durably ended in a split.
+type EndProof struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Parent uint64                 `protobuf:"varint,1,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The parent's generation.
+	Generation uint32 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// One of the children, which identifies the attempt.
+	Child uint64 `protobuf:"varint,3,opt,name=child,proto3" json:"child,omitempty"`
+	// The position of the entry that ended the parent.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndProof) Reset() {
+	*x = EndProof{}
+	mi := &file_pdpb_pd_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndProof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndProof) ProtoMessage() {}
+
+func (x *EndProof) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndProof.ProtoReflect.Descriptor instead.
+func (*EndProof) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *EndProof) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *EndProof) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *EndProof) GetChild() uint64 {
+	if x != nil {
+		return x.Child
+	}
+	return 0
+}
+
+func (x *EndProof) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *EndProof) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
 type FollowerProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Peer  uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
@@ -908,7 +1238,7 @@ type FollowerProgress struct {
 
 func (x *FollowerProgress) Reset() {
 	*x = FollowerProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1250,7 @@ func (x *FollowerProgress) String() string {
 func (*FollowerProgress) ProtoMessage() {}
 
 func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1263,7 @@ func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerProgress.ProtoReflect.Descriptor instead.
 func (*FollowerProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FollowerProgress) GetPeer() uint64 {
@@ -983,7 +1313,7 @@ type SealReport struct {
 
 func (x *SealReport) Reset() {
 	*x = SealReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1325,7 @@ func (x *SealReport) String() string {
 func (*SealReport) ProtoMessage() {}
 
 func (x *SealReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1338,7 @@ func (x *SealReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReport.ProtoReflect.Descriptor instead.
 func (*SealReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SealReport) GetGeneration() uint32 {
@@ -1087,7 +1417,7 @@ type SnapshotProgress struct {
 
 func (x *SnapshotProgress) Reset() {
 	*x = SnapshotProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1429,7 @@ func (x *SnapshotProgress) String() string {
 func (*SnapshotProgress) ProtoMessage() {}
 
 func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1442,7 @@ func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
 func (*SnapshotProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotProgress) GetPeer() uint64 {
@@ -1158,7 +1488,7 @@ type StoreStats struct {
 
 func (x *StoreStats) Reset() {
 	*x = StoreStats{}
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1500,7 @@ func (x *StoreStats) String() string {
 func (*StoreStats) ProtoMessage() {}
 
 func (x *StoreStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1513,7 @@ func (x *StoreStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStats.ProtoReflect.Descriptor instead.
 func (*StoreStats) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StoreStats) GetCapacityBytes() uint64 {
@@ -1273,7 +1603,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1615,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1628,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -1349,7 +1679,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1691,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1704,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -1417,7 +1747,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1429,7 +1759,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1442,7 +1772,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -1505,7 +1835,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1847,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1860,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -1583,6 +1913,10 @@ type Order struct {
 	//	*Order_Admit
 	//	*Order_Seal
 	//	*Order_Unseal
+	//	*Order_PrepareSplit
+	//	*Order_Mark
+	//	*Order_EndShard
+	//	*Order_CopyParent
 	Step          isOrder_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1590,7 +1924,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1936,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1949,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -1722,6 +2056,42 @@ func (x *Order) GetUnseal() *Unseal {
 	return nil
 }
 
+func (x *Order) GetPrepareSplit() *PrepareSplit {
+	if x != nil {
+		if x, ok := x.Step.(*Order_PrepareSplit); ok {
+			return x.PrepareSplit
+		}
+	}
+	return nil
+}
+
+func (x *Order) GetMark() *Mark {
+	if x != nil {
+		if x, ok := x.Step.(*Order_Mark); ok {
+			return x.Mark
+		}
+	}
+	return nil
+}
+
+func (x *Order) GetEndShard() *EndShard {
+	if x != nil {
+		if x, ok := x.Step.(*Order_EndShard); ok {
+			return x.EndShard
+		}
+	}
+	return nil
+}
+
+func (x *Order) GetCopyParent() *CopyParent {
+	if x != nil {
+		if x, ok := x.Step.(*Order_CopyParent); ok {
+			return x.CopyParent
+		}
+	}
+	return nil
+}
+
 type isOrder_Step interface {
 	isOrder_Step()
 }
@@ -1776,6 +2146,26 @@ type Order_Unseal struct {
 	Unseal *Unseal `protobuf:"bytes,5,opt,name=unseal,proto3,oneof"`
 }
 
+type Order_PrepareSplit struct {
+	// Allocate replica IDs for the children in shard.split, and report them as building.
+	PrepareSplit *PrepareSplit `protobuf:"bytes,20,opt,name=prepare_split,json=prepareSplit,proto3,oneof"`
+}
+
+type Order_Mark struct {
+	// To the leader: propose the entry at which all stores copy the shard.
+	Mark *Mark `protobuf:"bytes,21,opt,name=mark,proto3,oneof"`
+}
+
+type Order_EndShard struct {
+	// To the leader: propose the entry that ends the shard and begins its children.
+	EndShard *EndShard `protobuf:"bytes,22,opt,name=end_shard,json=endShard,proto3,oneof"`
+}
+
+type Order_CopyParent struct {
+	// For a sealed child without data: copy its range from the store's replica of its parent.
+	CopyParent *CopyParent `protobuf:"bytes,23,opt,name=copy_parent,json=copyParent,proto3,oneof"`
+}
+
 func (*Order_Reserve) isOrder_Step() {}
 
 func (*Order_Form) isOrder_Step() {}
@@ -1796,6 +2186,14 @@ func (*Order_Seal) isOrder_Step() {}
 
 func (*Order_Unseal) isOrder_Step() {}
 
+func (*Order_PrepareSplit) isOrder_Step() {}
+
+func (*Order_Mark) isOrder_Step() {}
+
+func (*Order_EndShard) isOrder_Step() {}
+
+func (*Order_CopyParent) isOrder_Step() {}
+
 type Reserve struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1804,7 +2202,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2214,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2227,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
 }
 
 type Form struct {
@@ -1840,7 +2238,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2250,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2263,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
 }
 
 type Create struct {
@@ -1876,7 +2274,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2286,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2299,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -1920,7 +2318,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2330,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2343,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -1979,7 +2377,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2389,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2402,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -2030,7 +2428,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2440,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2453,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -2077,7 +2475,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2487,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2500,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -2130,7 +2528,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2540,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2553,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -2175,7 +2573,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2585,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2598,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -2220,7 +2618,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2630,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2643,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -2271,7 +2669,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2681,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2694,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -2304,6 +2702,170 @@ func (x *Unseal) GetAttempt() uint64 {
 		return x.Attempt
 	}
 	return 0
+}
+
+type PrepareSplit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareSplit) Reset() {
+	*x = PrepareSplit{}
+	mi := &file_pdpb_pd_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareSplit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareSplit) ProtoMessage() {}
+
+func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
+func (*PrepareSplit) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+}
+
+// Mark has no effect if the applied configuration is another one, or if the shard's fence is above
+// that of shard.split.
+type Mark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ConfIndex     uint64                 `protobuf:"varint,1,opt,name=conf_index,json=confIndex,proto3" json:"conf_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mark) Reset() {
+	*x = Mark{}
+	mi := &file_pdpb_pd_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mark) ProtoMessage() {}
+
+func (x *Mark) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mark.ProtoReflect.Descriptor instead.
+func (*Mark) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Mark) GetConfIndex() uint64 {
+	if x != nil {
+		return x.ConfIndex
+	}
+	return 0
+}
+
+// EndShard is rejected like Mark.
+type EndShard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ConfIndex     uint64                 `protobuf:"varint,1,opt,name=conf_index,json=confIndex,proto3" json:"conf_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndShard) Reset() {
+	*x = EndShard{}
+	mi := &file_pdpb_pd_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndShard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndShard) ProtoMessage() {}
+
+func (x *EndShard) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
+func (*EndShard) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *EndShard) GetConfIndex() uint64 {
+	if x != nil {
+		return x.ConfIndex
+	}
+	return 0
+}
+
+// CopyParent needs a parent that has ended, unless shard.seal holds a forced recovery.
+type CopyParent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyParent) Reset() {
+	*x = CopyParent{}
+	mi := &file_pdpb_pd_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyParent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyParent) ProtoMessage() {}
+
+func (x *CopyParent) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
+func (*CopyParent) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -2318,7 +2880,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2892,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2905,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -2375,7 +2937,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2949,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2962,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -2456,7 +3018,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +3030,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +3043,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -2520,7 +3082,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +3094,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +3107,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -2631,7 +3193,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +3205,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +3218,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -2731,7 +3293,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2743,7 +3305,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2756,7 +3318,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -2797,7 +3359,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +3371,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +3384,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -2840,7 +3402,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2852,7 +3414,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2865,7 +3427,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 type ClusterStatusResponse struct {
@@ -2904,7 +3466,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3478,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3491,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -3079,7 +3641,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3653,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3666,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Finding) GetWhat() string {
@@ -3164,7 +3726,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3738,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3751,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 type ListStoresResponse struct {
@@ -3201,7 +3763,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3775,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3788,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -3249,7 +3811,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3261,7 +3823,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3274,7 +3836,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -3314,7 +3876,8 @@ func (x *StoreStatus) GetLastReportMsAgo() uint64 {
 
 type ListShardsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty means all.
+	// Empty means all that serve. The parent of a split that has ended, and the children of one that
+	// has not, are listed only if they are named.
 	Shards        []uint64 `protobuf:"varint,1,rep,packed,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3322,7 +3885,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3897,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3910,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -3366,7 +3929,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3941,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3954,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -3408,14 +3971,16 @@ type ShardStatus struct {
 	// The last report of each replica.
 	Replicas []*ReplicaStatus `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Why the shard is down and what it waits for; empty if it is not.
-	Outage        string `protobuf:"bytes,10,opt,name=outage,proto3" json:"outage,omitempty"`
+	Outage string `protobuf:"bytes,10,opt,name=outage,proto3" json:"outage,omitempty"`
+	// Set while the shard is being split. Its record has the state and the children, also afterwards.
+	Split         *SplitProgress `protobuf:"bytes,11,opt,name=split,proto3" json:"split,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3427,7 +3992,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3440,7 +4005,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -3471,6 +4036,107 @@ func (x *ShardStatus) GetOutage() string {
 	return ""
 }
 
+func (x *ShardStatus) GetSplit() *SplitProgress {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
+// SplitProgress is how far a split is. The fields mean the same as in Operator.
+type SplitProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Steps []string               `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	Step  uint32                 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
+	Waits string                 `protobuf:"bytes,3,opt,name=waits,proto3" json:"waits,omitempty"`
+	// Of the slowest store.
+	BytesDone     uint64 `protobuf:"varint,4,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
+	BytesTotal    uint64 `protobuf:"varint,5,opt,name=bytes_total,json=bytesTotal,proto3" json:"bytes_total,omitempty"`
+	BytesRate     uint64 `protobuf:"varint,6,opt,name=bytes_rate,json=bytesRate,proto3" json:"bytes_rate,omitempty"`
+	LeftMs        uint64 `protobuf:"varint,7,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitProgress) Reset() {
+	*x = SplitProgress{}
+	mi := &file_pdpb_pd_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitProgress) ProtoMessage() {}
+
+func (x *SplitProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
+func (*SplitProgress) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *SplitProgress) GetSteps() []string {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *SplitProgress) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *SplitProgress) GetWaits() string {
+	if x != nil {
+		return x.Waits
+	}
+	return ""
+}
+
+func (x *SplitProgress) GetBytesDone() uint64 {
+	if x != nil {
+		return x.BytesDone
+	}
+	return 0
+}
+
+func (x *SplitProgress) GetBytesTotal() uint64 {
+	if x != nil {
+		return x.BytesTotal
+	}
+	return 0
+}
+
+func (x *SplitProgress) GetBytesRate() uint64 {
+	if x != nil {
+		return x.BytesRate
+	}
+	return 0
+}
+
+func (x *SplitProgress) GetLeftMs() uint64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
 type ReplicaStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -3482,7 +4148,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +4160,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +4173,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -3548,7 +4214,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +4226,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +4239,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -3630,7 +4296,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3642,7 +4308,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3655,7 +4321,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -3725,7 +4391,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3737,7 +4403,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3750,7 +4416,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -3831,7 +4497,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12:\n" +
 	"\bsettings\x18\x03 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12.\n" +
-	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xd5\a\n" +
+	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xb2\b\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -3862,7 +4528,32 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06sealed\x18# \x01(\v2\x19.miruvor.pd.v1.SealReportR\x06sealed\x12!\n" +
 	"\freads_served\x18< \x01(\x04R\vreadsServed\x12#\n" +
 	"\rwrites_served\x18= \x01(\x04R\fwritesServed\x12\x14\n" +
-	"\x05level\x18& \x01(\rR\x05level\"T\n" +
+	"\x05level\x18& \x01(\rR\x05level\x120\n" +
+	"\x05split\x18F \x01(\v2\x1a.miruvor.pd.v1.SplitReportR\x05split\x12)\n" +
+	"\x03end\x18G \x01(\v2\x17.miruvor.pd.v1.EndProofR\x03end\"\xa8\x02\n" +
+	"\vSplitReport\x12\x14\n" +
+	"\x05child\x18\x01 \x01(\x04R\x05child\x12/\n" +
+	"\x05stage\x18\x02 \x01(\x0e2\x19.miruvor.pd.v1.SplitStageR\x05stage\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12!\n" +
+	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
+	"totalBytes\x12#\n" +
+	"\rbacklog_bytes\x18\x06 \x01(\x04R\fbacklogBytes\x12\x1d\n" +
+	"\n" +
+	"mark_index\x18\a \x01(\x04R\tmarkIndex\x122\n" +
+	"\x06copies\x18\b \x03(\v2\x1a.miruvor.pd.v1.CopySummaryR\x06copies\"U\n" +
+	"\vCopySummary\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1a\n" +
+	"\bexpiries\x18\x02 \x01(\x04R\bexpiries\x12\x10\n" +
+	"\x03sum\x18\x03 \x01(\x06R\x03sum\"\x82\x01\n" +
+	"\bEndProof\x12\x16\n" +
+	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\rR\n" +
+	"generation\x12\x14\n" +
+	"\x05child\x18\x03 \x01(\x04R\x05child\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x05 \x01(\x04R\x04term\"T\n" +
 	"\x10FollowerProgress\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
@@ -3922,7 +4613,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
 	"\x06stores\x18\x03 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05level\x18\x1e \x01(\rR\x05level\"\xb1\x04\n" +
+	"\x05level\x18\x1e \x01(\rR\x05level\"\x96\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -3936,7 +4627,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\adiscard\x18\x0e \x01(\v2\x16.miruvor.pd.v1.DiscardH\x00R\adiscard\x12,\n" +
 	"\x05admit\x18\x0f \x01(\v2\x14.miruvor.pd.v1.AdmitH\x00R\x05admit\x12)\n" +
 	"\x04seal\x18\x04 \x01(\v2\x13.miruvor.pd.v1.SealH\x00R\x04seal\x12/\n" +
-	"\x06unseal\x18\x05 \x01(\v2\x15.miruvor.pd.v1.UnsealH\x00R\x06unsealB\x06\n" +
+	"\x06unseal\x18\x05 \x01(\v2\x15.miruvor.pd.v1.UnsealH\x00R\x06unseal\x12B\n" +
+	"\rprepare_split\x18\x14 \x01(\v2\x1b.miruvor.pd.v1.PrepareSplitH\x00R\fprepareSplit\x12)\n" +
+	"\x04mark\x18\x15 \x01(\v2\x13.miruvor.pd.v1.MarkH\x00R\x04mark\x126\n" +
+	"\tend_shard\x18\x16 \x01(\v2\x17.miruvor.pd.v1.EndShardH\x00R\bendShard\x12<\n" +
+	"\vcopy_parent\x18\x17 \x01(\v2\x19.miruvor.pd.v1.CopyParentH\x00R\n" +
+	"copyParentB\x06\n" +
 	"\x04step\"\t\n" +
 	"\aReserve\"\x06\n" +
 	"\x04Form\"\b\n" +
@@ -3967,7 +4663,16 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\"\"\n" +
 	"\x06Unseal\x12\x18\n" +
-	"\aattempt\x18\x01 \x01(\x04R\aattempt\"D\n" +
+	"\aattempt\x18\x01 \x01(\x04R\aattempt\"\x0e\n" +
+	"\fPrepareSplit\"%\n" +
+	"\x04Mark\x12\x1d\n" +
+	"\n" +
+	"conf_index\x18\x01 \x01(\x04R\tconfIndex\")\n" +
+	"\bEndShard\x12\x1d\n" +
+	"\n" +
+	"conf_index\x18\x01 \x01(\x04R\tconfIndex\"\f\n" +
+	"\n" +
+	"CopyParent\"D\n" +
 	"\fRouteVersion\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\acounter\x18\x02 \x01(\x04R\acounter\"\xd6\x01\n" +
@@ -4053,13 +4758,25 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x11ListShardsRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\"H\n" +
 	"\x12ListShardsResponse\x122\n" +
-	"\x06shards\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.ShardStatusR\x06shards\"\xb9\x01\n" +
+	"\x06shards\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.ShardStatusR\x06shards\"\xed\x01\n" +
 	"\vShardStatus\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x12*\n" +
 	"\x05route\x18\x02 \x01(\v2\x14.miruvor.pd.v1.RouteR\x05route\x128\n" +
 	"\breplicas\x18\x03 \x03(\v2\x1c.miruvor.pd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
 	"\x06outage\x18\n" +
-	" \x01(\tR\x06outage\"y\n" +
+	" \x01(\tR\x06outage\x122\n" +
+	"\x05split\x18\v \x01(\v2\x1c.miruvor.pd.v1.SplitProgressR\x05split\"\xc7\x01\n" +
+	"\rSplitProgress\x12\x14\n" +
+	"\x05steps\x18\x01 \x03(\tR\x05steps\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\rR\x04step\x12\x14\n" +
+	"\x05waits\x18\x03 \x01(\tR\x05waits\x12\x1d\n" +
+	"\n" +
+	"bytes_done\x18\x04 \x01(\x04R\tbytesDone\x12\x1f\n" +
+	"\vbytes_total\x18\x05 \x01(\x04R\n" +
+	"bytesTotal\x12\x1d\n" +
+	"\n" +
+	"bytes_rate\x18\x06 \x01(\x04R\tbytesRate\x12\x17\n" +
+	"\aleft_ms\x18\a \x01(\x04R\x06leftMs\"y\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x124\n" +
 	"\x06report\x18\x02 \x01(\v2\x1c.miruvor.pd.v1.ReplicaReportR\x06report\x12\x1c\n" +
@@ -4088,7 +4805,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fnewest_level\x18\x02 \x01(\rR\vnewestLevel\x122\n" +
 	"\bblockers\x18\x03 \x03(\v2\x16.miruvor.pd.v1.FindingR\bblockers\x12\x1e\n" +
 	"\vraise_in_ms\x18\x04 \x01(\x04R\traiseInMs\x12#\n" +
-	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind*\xf1\x01\n" +
+	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind*\x8d\x02\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPLICA_STATE_RESERVED\x10\x01\x12\x19\n" +
@@ -4097,7 +4814,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x1cREPLICA_STATE_NEEDS_SNAPSHOT\x10\x04\x12\x19\n" +
 	"\x15REPLICA_STATE_WAITING\x10\a\x12\x19\n" +
 	"\x15REPLICA_STATE_REMOVED\x10\b\x12\x18\n" +
-	"\x14REPLICA_STATE_SEALED\x10\x05*\x91\x01\n" +
+	"\x14REPLICA_STATE_SEALED\x10\x05\x12\x1a\n" +
+	"\x16REPLICA_STATE_BUILDING\x10\t*\x8c\x01\n" +
+	"\n" +
+	"SplitStage\x12\x1b\n" +
+	"\x17SPLIT_STAGE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14SPLIT_STAGE_PREPARED\x10\x01\x12\x17\n" +
+	"\x13SPLIT_STAGE_COPYING\x10\x02\x12\x16\n" +
+	"\x12SPLIT_STAGE_COPIED\x10\x03\x12\x16\n" +
+	"\x12SPLIT_STAGE_FAILED\x10\x04*\x91\x01\n" +
 	"\x0ePeerChangeKind\x12 \n" +
 	"\x1cPEER_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aPEER_CHANGE_KIND_ADD_VOTER\x10\x01\x12 \n" +
@@ -4130,160 +4855,178 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 	return file_pdpb_pd_proto_rawDescData
 }
 
-var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
-	(PeerChangeKind)(0),           // 1: miruvor.pd.v1.PeerChangeKind
-	(*DiscoverRequest)(nil),       // 2: miruvor.pd.v1.DiscoverRequest
-	(*ForeignDriver)(nil),         // 3: miruvor.pd.v1.ForeignDriver
-	(*DiscoverResponse)(nil),      // 4: miruvor.pd.v1.DiscoverResponse
-	(*LeaderHint)(nil),            // 5: miruvor.pd.v1.LeaderHint
-	(*ClusterSettings)(nil),       // 6: miruvor.pd.v1.ClusterSettings
-	(*RegisterRequest)(nil),       // 7: miruvor.pd.v1.RegisterRequest
-	(*RegisterResponse)(nil),      // 8: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),         // 9: miruvor.pd.v1.ReplicaReport
-	(*FollowerProgress)(nil),      // 10: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),            // 11: miruvor.pd.v1.SealReport
-	(*SnapshotProgress)(nil),      // 12: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),            // 13: miruvor.pd.v1.StoreStats
-	(*BrokenLink)(nil),            // 14: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),          // 15: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),           // 16: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                // 17: miruvor.pd.v1.Orders
-	(*Order)(nil),                 // 18: miruvor.pd.v1.Order
-	(*Reserve)(nil),               // 19: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 20: miruvor.pd.v1.Form
-	(*Create)(nil),                // 21: miruvor.pd.v1.Create
-	(*Change)(nil),                // 22: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 23: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 24: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 25: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 26: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 27: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 28: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 29: miruvor.pd.v1.Unseal
-	(*RouteVersion)(nil),          // 30: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 31: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 32: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 33: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 34: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),           // 35: miruvor.pd.v1.RouterState
-	(*RouterAck)(nil),             // 36: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 37: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 38: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 39: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 40: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 41: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 42: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 43: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 44: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 45: miruvor.pd.v1.ShardStatus
-	(*ReplicaStatus)(nil),         // 46: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 47: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 48: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 49: miruvor.pd.v1.LevelStatus
-	nil,                           // 50: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 51: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 52: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),          // 53: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 54: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 55: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 56: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 57: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 58: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 59: miruvor.pd.v1.AccessPolicy
+	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
+	(PeerChangeKind)(0),           // 2: miruvor.pd.v1.PeerChangeKind
+	(*DiscoverRequest)(nil),       // 3: miruvor.pd.v1.DiscoverRequest
+	(*ForeignDriver)(nil),         // 4: miruvor.pd.v1.ForeignDriver
+	(*DiscoverResponse)(nil),      // 5: miruvor.pd.v1.DiscoverResponse
+	(*LeaderHint)(nil),            // 6: miruvor.pd.v1.LeaderHint
+	(*ClusterSettings)(nil),       // 7: miruvor.pd.v1.ClusterSettings
+	(*RegisterRequest)(nil),       // 8: miruvor.pd.v1.RegisterRequest
+	(*RegisterResponse)(nil),      // 9: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),         // 10: miruvor.pd.v1.ReplicaReport
+	(*SplitReport)(nil),           // 11: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),           // 12: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),              // 13: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),      // 14: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),            // 15: miruvor.pd.v1.SealReport
+	(*SnapshotProgress)(nil),      // 16: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),            // 17: miruvor.pd.v1.StoreStats
+	(*BrokenLink)(nil),            // 18: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),          // 19: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),           // 20: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                // 21: miruvor.pd.v1.Orders
+	(*Order)(nil),                 // 22: miruvor.pd.v1.Order
+	(*Reserve)(nil),               // 23: miruvor.pd.v1.Reserve
+	(*Form)(nil),                  // 24: miruvor.pd.v1.Form
+	(*Create)(nil),                // 25: miruvor.pd.v1.Create
+	(*Change)(nil),                // 26: miruvor.pd.v1.Change
+	(*PeerChange)(nil),            // 27: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),            // 28: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),              // 29: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                 // 30: miruvor.pd.v1.Admit
+	(*Discard)(nil),               // 31: miruvor.pd.v1.Discard
+	(*Seal)(nil),                  // 32: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                // 33: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),          // 34: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                  // 35: miruvor.pd.v1.Mark
+	(*EndShard)(nil),              // 36: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),            // 37: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),          // 38: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                 // 39: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),    // 40: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),           // 41: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),          // 42: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),           // 43: miruvor.pd.v1.RouterState
+	(*RouterAck)(nil),             // 44: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 45: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 46: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 47: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 48: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 49: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 50: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 51: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 52: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 53: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),         // 54: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),         // 55: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 56: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 57: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),           // 58: miruvor.pd.v1.LevelStatus
+	nil,                           // 59: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 60: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 61: miruvor.meta.v1.Reads
+	(*metapb.Store)(nil),          // 62: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 63: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 64: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 65: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 66: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 67: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 68: miruvor.pd.v1.AccessPolicy
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
-	3,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	39, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	34, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	51, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	52, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	50, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	6,  // 6: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	53, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
+	47, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	42, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	60, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	61, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	59, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	7,  // 6: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	62, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 8: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	54, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	55, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	12, // 11: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	12, // 12: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	56, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	10, // 14: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	11, // 15: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	15, // 16: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	14, // 17: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	7,  // 18: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	9,  // 19: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	13, // 20: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	18, // 21: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	53, // 22: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	57, // 23: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	19, // 24: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	20, // 25: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	21, // 26: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	22, // 27: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	24, // 28: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	25, // 29: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	27, // 30: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	26, // 31: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	28, // 32: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	29, // 33: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	56, // 34: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	23, // 35: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	1,  // 36: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	56, // 37: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	58, // 38: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	54, // 39: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	55, // 40: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	30, // 41: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	30, // 42: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	31, // 43: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	53, // 44: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	34, // 45: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	59, // 46: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	35, // 47: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	14, // 48: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	6,  // 49: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	34, // 50: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	39, // 51: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	49, // 52: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	39, // 53: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	39, // 54: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	42, // 55: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	53, // 56: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	13, // 57: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	45, // 58: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	57, // 59: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	31, // 60: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	46, // 61: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	9,  // 62: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	39, // 63: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	2,  // 64: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	7,  // 65: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	16, // 66: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	32, // 67: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	34, // 68: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	37, // 69: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	40, // 70: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	43, // 71: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	47, // 72: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	2,  // 73: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	4,  // 74: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	8,  // 75: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	17, // 76: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	33, // 77: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	36, // 78: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	38, // 79: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	41, // 80: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	44, // 81: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	48, // 82: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	4,  // 83: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	74, // [74:84] is the sub-list for method output_type
-	64, // [64:74] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	63, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	64, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	16, // 11: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	16, // 12: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	65, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	14, // 14: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	15, // 15: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	11, // 16: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	13, // 17: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	1,  // 18: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	12, // 19: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	19, // 20: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	18, // 21: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	8,  // 22: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	10, // 23: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	17, // 24: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	22, // 25: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	62, // 26: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	66, // 27: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	23, // 28: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	24, // 29: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	25, // 30: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	26, // 31: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	28, // 32: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	29, // 33: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	31, // 34: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	30, // 35: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	32, // 36: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	33, // 37: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	34, // 38: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	35, // 39: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	36, // 40: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	37, // 41: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	65, // 42: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	27, // 43: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,  // 44: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	65, // 45: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	67, // 46: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	63, // 47: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	64, // 48: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	38, // 49: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	38, // 50: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	39, // 51: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	62, // 52: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	42, // 53: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	68, // 54: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	43, // 55: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	18, // 56: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	7,  // 57: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	42, // 58: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	47, // 59: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	58, // 60: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	47, // 61: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	47, // 62: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	50, // 63: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	62, // 64: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	17, // 65: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	53, // 66: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	66, // 67: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	39, // 68: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	55, // 69: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	54, // 70: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	10, // 71: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	47, // 72: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 73: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 74: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	20, // 75: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	40, // 76: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	42, // 77: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	45, // 78: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	48, // 79: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	51, // 80: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	56, // 81: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 82: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 83: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	9,  // 84: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	21, // 85: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	41, // 86: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	44, // 87: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	46, // 88: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	49, // 89: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	52, // 90: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	57, // 91: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 92: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	83, // [83:93] is the sub-list for method output_type
+	73, // [73:83] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -4292,7 +5035,7 @@ func file_pdpb_pd_proto_init() {
 		return
 	}
 	file_pdpb_access_proto_init()
-	file_pdpb_pd_proto_msgTypes[16].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[19].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -4303,14 +5046,18 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Admit)(nil),
 		(*Order_Seal)(nil),
 		(*Order_Unseal)(nil),
+		(*Order_PrepareSplit)(nil),
+		(*Order_Mark)(nil),
+		(*Order_EndShard)(nil),
+		(*Order_CopyParent)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   49,
+			NumEnums:      3,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

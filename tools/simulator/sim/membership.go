@@ -168,7 +168,7 @@ func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	is := row.Shard.Generation
 	switch row.State {
-	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
+	case localpb.ReplicaState_REPLICA_STATE_RESERVED, localpb.ReplicaState_REPLICA_STATE_BUILDING:
 		return true
 	case localpb.ReplicaState_REPLICA_STATE_SEALED:
 		is = row.Seal.Generation

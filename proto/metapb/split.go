@@ -1,0 +1,56 @@
+package metapb
+
+import "slices"
+
+// Pending reports whether the attempt may still end its parent, which serves meanwhile.
+func (s *Split) Pending() bool {
+	return s.GetState() == SplitState_SPLIT_STATE_BUILDING || s.GetState() == SplitState_SPLIT_STATE_READY
+}
+
+// Ended reports whether the children have replaced the parent.
+func (s *Split) Ended() bool {
+	return s.GetState() == SplitState_SPLIT_STATE_ENDED || s.GetState() == SplitState_SPLIT_STATE_DONE
+}
+
+// HasChild reports whether a shard is a child of this attempt. No two attempts share a child.
+func (s *Split) HasChild(shard uint64) bool {
+	return slices.ContainsFunc(s.GetChildren(), func(c *SplitChild) bool { return c.Shard == shard })
+}
+
+// ChildIDs lists the children by ascending range.
+func (s *Split) ChildIDs() []uint64 {
+	var ids []uint64
+	for _, c := range s.GetChildren() {
+		ids = append(ids, c.Shard)
+	}
+	return ids
+}
+
+// Serves reports whether the shard owns its range: it is neither a parent that has ended, nor the
+// child of a split that has not.
+func (s *Shard) Serves() bool {
+	return !s.GetSplit().Ended() && (s.GetParent() == 0 || s.GetGeneration() > 0)
+}
+
+// PlannedChild returns the record of a child whose parent has not ended.
+func (s *Shard) PlannedChild(c *SplitChild) *Shard {
+	return &Shard{Id: c.Shard, Range: c.Range, Version: s.Version + 1, Parent: s.Id}
+}
+
+// BegunChild returns the record of a child whose parent has ended at a position. Stores and the
+// placement driver each derive it, and must agree.
+func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
+	child := s.PlannedChild(c)
+	child.Generation = s.Generation + 1
+	child.Formation = &Formation{Generation: child.Generation, Members: c.Members, BaseIndex: index, BaseTerm: term}
+	for _, m := range c.Members {
+		child.Stores = append(child.Stores, m.Store)
+	}
+	return child
+}
+
+// FormedBySplit reports whether the shard is a child in its first generation. Each later one has
+// a source.
+func (s *Shard) FormedBySplit() bool {
+	return s.GetParent() != 0 && s.GetGeneration() > 0 && s.GetFormation().GetSource() == 0
+}
