@@ -1,9 +1,9 @@
 package optimistic
 
 import (
-	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -36,9 +36,6 @@ func (*records) AllowsBlindWrites() bool { return false }
 
 func (s *records) Write(c effect.Change) (version uint64, err error) {
 	e := s.tx.entries[string(c.Key)]
-	if c.Kind == command.SetBit && bytes.Equal(c.Record.Value, e.value) {
-		return 0, nil // as in Redis, WATCH sees no change
-	}
 	if s.inSavepoint {
 		s.replaced = append(s.replaced, e)
 	}
@@ -71,6 +68,10 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 func (*records) Version() uint64 { return 0 }
 
 func (s *records) Now() uint64 { return s.tx.clock.nowMs() }
+
+// Level is the newest whatever the shard's. A commit holds only plain writes, which every replica
+// applies alike.
+func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.inSavepoint = true }
 

@@ -16,9 +16,6 @@ func TestWatchIgnoresTheWritesThatRedisIgnores(t *testing.T) {
 		"append a ", "setrange a 0 ", "setrange a 0 1", "setbit a 7 1", "setbit a 7 0", "setbit a 8 0", "rename a a", "copy a {a}b",
 	} {
 		forms := []string{"eval redis.pcall(unpack(ARGV)) 0 " + command, command}
-		if command == "setbit a 7 1" { // a shard gives every SETBIT a new version
-			forms = forms[:1]
-		}
 		for _, form := range forms {
 			for _, state := range []string{"del a", "set a 1", "set a 1 exat 9000000000"} {
 				exec := func(c *redistest.Conn) string {

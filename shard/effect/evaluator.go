@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -23,6 +24,8 @@ type Store interface {
 	Version() uint64
 	// Now is the time from which TTLs count, in ms since 1970. It is read after the Get of a key.
 	Now() uint64
+	// Level is the feature level whose results the commands have (L3).
+	Level() level.Level
 	// Savepoint marks the state to which Rollback returns. Savepoints do not nest.
 	Savepoint()
 	Rollback() error
@@ -126,6 +129,9 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	now := e.Store.Now()
 	next, action := operate(c, before, now, out)
 	out.Applied = action != reject
+	if action == store && c.Kind == command.SetBit && keepsRecord(before, &next, e.Store.Level()) {
+		action = keep
+	}
 	if action == store && c.Expiry.Timed() && next.Expired(now) {
 		if stored == nil {
 			return nil

@@ -3,6 +3,7 @@ package effect
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -16,6 +17,7 @@ func (*oneRecord) Get([]byte) (*keys.Record, bool, error) {
 func (*oneRecord) AllowsBlindWrites() bool { return true }
 func (*oneRecord) Version() uint64         { return 1 }
 func (*oneRecord) Now() uint64             { return 1 }
+func (*oneRecord) Level() level.Level      { return level.Newest }
 func (*oneRecord) Savepoint()              {}
 func (*oneRecord) Rollback() error         { return nil }
 

@@ -1,8 +1,10 @@
 package effect
 
 import (
+	"bytes"
 	"math"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -130,4 +132,10 @@ func setBit(value []byte, offset int64, set bool) (next []byte, old uint8, refus
 	}
 	next, refusal = overwrite(value, at, []byte{b})
 	return next, old, refusal
+}
+
+// keepsRecord reports whether a SetBit that made next of before writes nothing. As in Redis, one
+// that changes no byte is no change for WATCH. Below level.Split it writes a new version.
+func keepsRecord(before, next *keys.Record, l level.Level) bool {
+	return l >= level.Split && before != nil && bytes.Equal(before.Value, next.Value)
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -40,6 +41,8 @@ func (s records) Write(c effect.Change) (uint64, error) {
 func (s records) Version() uint64 { return s.m.state.Version() }
 
 func (s records) Now() uint64 { return s.m.state.Time }
+
+func (s records) Level() level.Level { return s.m.state.Level }
 
 func (s records) Savepoint() {
 	m := s.m
