@@ -70,6 +70,9 @@ type run struct {
 	outage atomic.Pointer[outage] // nil between rounds
 	cancel context.CancelFunc
 	busy   sync.WaitGroup // probers and callers
+
+	probed      []ident.ShardID // ascending
+	stopProbers context.CancelFunc
 }
 
 // round is the result of one outage.
@@ -111,11 +114,26 @@ func (r *run) begin(ctx context.Context) error {
 		r.kv = append(r.kv, kv)
 	}
 	ctx, r.cancel = context.WithCancel(ctx)
+	r.probeAll(ctx, shards)
+	return r.load(ctx)
+}
+
+// probeAll replaces the probers by one for each shard, unless they write to these shards already.
+// A split changes the set.
+func (r *run) probeAll(ctx context.Context, shards map[ident.ShardID]known) {
+	ids := slices.Sorted(maps.Keys(shards))
+	if slices.Equal(ids, r.probed) {
+		return
+	}
+	if r.stopProbers != nil {
+		r.stopProbers()
+	}
+	ctx, r.stopProbers = context.WithCancel(ctx)
+	r.probed = ids
 	for id, s := range shards {
 		key := keyOf(s.owns)
 		r.busy.Go(func() { r.probe(ctx, r.kv[0], id, key) })
 	}
-	return r.load(ctx)
 }
 
 // load has callers write until ctx ends.
@@ -133,6 +151,7 @@ func (r *run) load(ctx context.Context) error {
 func (r *run) close() {
 	if r.cancel != nil {
 		r.cancel()
+		r.stopProbers()
 	}
 	r.busy.Wait()
 	for _, kv := range r.kv {
@@ -149,6 +168,7 @@ func (r *run) round(ctx context.Context) (round, error) {
 	if err != nil {
 		return round{}, err
 	}
+	r.probeAll(ctx, shards)
 	store, led := busiest(shards)
 	out := newOutage()
 	r.outage.Store(out)
