@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // deleteStep is how many keys one command removes.
@@ -43,48 +42,49 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, re
 	if r.Session.GetSequence() > math.MaxUint32 {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the sequence of the deletion's session is %d: count its calls from 1", r.Session.Sequence)
 	}
-	var fromHash partition.Hash
-	var fromKey []byte
-	resumed := len(r.PageToken) > 0
-	if resumed {
-		var d *kvpb.ErrorDetail
-		fromHash, fromKey, d = deletedTo(r)
-		if d != nil {
-			return kvpb.Error(d)
-		}
-	}
 	table, d := s.dispatcher.Routes()
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	// With a token of another cluster the deletion starts over.
-	resumed = resumed && slices.ContainsFunc(table.Routes(), func(route *routes.Route) bool {
-		return resumeHash(table.Cluster, route.Range) == fromHash
-	})
-	sweep := &deletion{server: s, ctx: ctx, report: report, request: r}
-	for _, route := range shardsOf(table, r.Prefix) {
-		from := start
-		switch {
-		case resumed && route.Range.Last < fromHash:
-			continue
-		case resumed && route.Range.Contains(fromHash):
-			from = fromKey
-		}
-		if err := sweep.shard(route, from, end); err != nil {
-			return err
-		}
+	mark, d := resumeMark(r, table)
+	if d != nil {
+		return kvpb.Error(d)
 	}
-	return report(&kvpb.DeleteRangeResponse{Deleted: sweep.deleted})
+	sweep := &deletion{server: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(parts.HashesOf(r.Prefix), start)}
+	if mark != nil {
+		sweep.progress.Resume(*mark)
+	}
+	return sweep.run()
 }
 
 // deletion is a DeleteRange in flight.
 type deletion struct {
-	server  *server
-	ctx     context.Context
-	report  func(*kvpb.DeleteRangeResponse) error // of progress
-	request *kvpb.DeleteRangeRequest
-	steps   uint64
-	deleted uint64
+	server   *server
+	ctx      context.Context
+	report   func(*kvpb.DeleteRangeResponse) error // of progress
+	request  *kvpb.DeleteRangeRequest
+	end      []byte
+	progress *parts.Deletion
+	steps    uint64
+}
+
+// run takes steps until the last shard is done.
+func (x *deletion) run() error {
+	for !x.progress.Done() {
+		route, page, err := x.step()
+		if err != nil {
+			return err
+		}
+		mark := x.progress.Answered(route, page)
+		if mark == nil {
+			continue
+		}
+		token := resumeToken(x.request, x.server.cache.Cluster(), route, mark.Key)
+		if err := x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted(), NextPageToken: token}); err != nil {
+			return err
+		}
+	}
+	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
 }
 
 // session numbers a step above all steps of the deletion's earlier calls, so that shards
@@ -100,42 +100,36 @@ func (x *deletion) session() *kvpb.Session {
 	return &kvpb.Session{Client: call.Client, Sequence: step, AnsweredBelow: step, FirstSentMs: call.FirstSentMs}
 }
 
-// shard removes the keys of one shard.
-func (x *deletion) shard(route *routes.Route, from, end []byte) error {
-	for {
-		page, err := x.step(route, &kvpb.DeletePageRequest{Start: from, End: end, Limit: deleteStep})
-		if err != nil {
-			return err
-		}
-		x.deleted += uint64(page.Deleted)
-		if len(page.Next) == 0 {
-			return nil
-		}
-		from = page.Next
-		progress := &kvpb.DeleteRangeResponse{
-			Deleted: x.deleted, NextPageToken: deleteToken(x.request, resumeHash(x.server.cache.Cluster(), route.Range), from),
-		}
-		if err := x.report(progress); err != nil {
-			return err
-		}
-	}
-}
-
 // step deletes one page of keys, at most once. A duplicate that arrived after the deletion had
-// finished would delete newer writes.
-func (x *deletion) step(route *routes.Route, page *kvpb.DeletePageRequest) (*kvpb.DeletePageResponse, error) {
+// finished would delete newer writes. If the shard splits, a child gets the step in the same
+// session (S20). It returns the shard that responded.
+func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 	ctx, s := x.ctx, x.server
-	responses := make(chan *kvpb.Response, 1)
-	req := &kvpb.Request{Session: x.session(), Call: &kvpb.Request_DeletePage{DeletePage: page}}
-	s.dispatcher.StartPinned(ctx, dispatch.PinOf(route), req, s.stepDeadline(ctx), func(response *kvpb.Response) { responses <- response })
-	select {
-	case response := <-responses:
-		if d := response.GetError(); d != nil {
-			return nil, kvpb.Error(d)
+	responses, moves := make(chan *kvpb.Response, 1), make(chan *parts.Doubt, 1)
+	part := dispatch.Pinned{
+		Deadline: s.stepDeadline(ctx),
+		Respond:  func(response *kvpb.Response) { responses <- response },
+		Moved:    func(doubt *parts.Doubt) { moves <- doubt },
+	}
+	session := x.session()
+	if session == nil {
+		part.RouterWrite = s.dispatcher.BeginWrite()
+		defer part.RouterWrite.End()
+	}
+	for {
+		route, from := x.progress.Next(s.cache.Table())
+		page := &kvpb.DeletePageRequest{Start: from, End: x.end, Limit: deleteStep}
+		part.Pin = parts.PinOf(route)
+		part.Request = &kvpb.Request{Session: session, Call: &kvpb.Request_DeletePage{DeletePage: page}}
+		s.dispatcher.StartPinned(ctx, part)
+		select {
+		case part.Doubt = <-moves:
+		case response := <-responses:
+			response, err := unwrap(response)
+			return route, response.GetDeletePage(), err
+		case <-ctx.Done():
+			return nil, nil, ctx.Err()
 		}
-		return response.GetDeletePage(), nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
 }
 

@@ -6,7 +6,7 @@
 //	                                 guard  routes <─ placement driver
 //
 // Router creates these parts, runs them and stops them in order. server is the gRPC service, and
-// splits the calls that span shards into requests for the dispatcher. Package dispatch follows one
+// divides the calls that span shards into requests for the dispatcher. Package dispatch follows one
 // request from there to its store.
 //
 // Goroutines belong to the listeners, to backend and to Router.Run.
@@ -24,6 +24,7 @@
 //	BatchGet; DeleteRange                         batchget.go; deleterange.go
 //	the bytes of a batch's response               dispatch/batchwrite.go
 //	Scan; its page sizes; page tokens             scan.go; merge.go, kvnode/store/pages.go; token.go
+//	how these calls go on across a split          package parts; token_split.go
 //	scans at once; the window of one              config.go and its flag; internal/memory/plans.go
 //	the memory of unread responses                responses.go, gathered.go
 //	how callers are identified and charged        access.go, package guard

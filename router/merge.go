@@ -4,14 +4,17 @@ import (
 	"bytes"
 	"container/heap"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
+	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // merge yields the records of all shards in key order.
@@ -23,20 +26,23 @@ import (
 //     stalls the scan, and the last key returned is all that a page token needs.
 //   - Pages start small and double, so a scan with a low limit reads little more than it returns.
 //   - All pages together fit the scan's window. A record that exceeds its page is charged to held.
+//   - The cursor of a shard that has split becomes one for each child, after the same key (S20).
 //
 // Owned by the goroutine of the Scan call.
 type merge struct {
 	ctx     context.Context
 	span    span
 	limit   uint64 // records still to return
-	shards  int    // at the start
+	shards  int    // cursors, those that have ended included
+	routes  *routes.Cache
 	fetch   fetcher
 	held    *gathering // the records that exceed the window
 	cursors []*cursor  // a heap by the first record; none is empty
 }
 
-// fetcher requests a page from a shard and calls respond exactly once.
-type fetcher func(ctx context.Context, from dispatch.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response))
+// fetcher requests a page from a shard and calls respond exactly once, with nil if other routes
+// have replaced the shard.
+type fetcher func(ctx context.Context, from parts.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response))
 
 // span is what a scan asks of every shard.
 type span struct {
@@ -51,28 +57,11 @@ const (
 	minPageBytes   = 4 << 10
 )
 
-// newMerge asks every shard that may hold keys of the span for a first page.
-// window is what all cursors together may hold.
-func newMerge(ctx context.Context, table *routes.Table, r *kvpb.ScanRequest, s span, window int, fetch fetcher, held *gathering) *merge {
-	m := &merge{ctx: ctx, span: s, limit: r.Limit, fetch: fetch, held: held}
+// newMerge returns a merge without cursors. The cache must have a table.
+func newMerge(ctx context.Context, cache *routes.Cache, r *kvpb.ScanRequest, s span, fetch fetcher, held *gathering) *merge {
+	m := &merge{ctx: ctx, span: s, limit: r.Limit, routes: cache, fetch: fetch, held: held}
 	if m.limit == 0 {
 		m.limit = math.MaxUint64
-	}
-	shards := shardsOf(table, r.Prefix)
-	m.shards = len(shards)
-	page := min(command.MaxValue, max(minPageBytes, window/(2*len(shards))))
-	for _, route := range shards {
-		c := &cursor{
-			merge:     m,
-			from:      dispatch.PinOf(route),
-			remaining: m.span,
-			page:      min(firstPageBytes, page),
-			max:       page,
-			next:      make(chan *kvpb.Response, 1),
-			more:      true,
-		}
-		c.requestPage()
-		m.cursors = append(m.cursors, c)
 	}
 	return m
 }
@@ -100,20 +89,49 @@ func (s *span) skipPast(key []byte) {
 	s.start = append(bytes.Clone(key), 0)
 }
 
-// begin waits for the first page of every shard.
-func (m *merge) begin() error {
-	all := m.cursors
-	m.cursors = m.cursors[:0:0]
-	for _, c := range all {
-		more, err := c.nextPage()
-		if err != nil {
-			return err
+// begin waits for the first page of every shard that owns some of the hashes. window is what all
+// cursors together may hold.
+func (m *merge) begin(hashes partition.Range, window int) error {
+	return m.add(m.open(hashes, m.span, window)...)
+}
+
+// open asks every shard that owns some of the hashes for its first page of a span.
+func (m *merge) open(hashes partition.Range, s span, window int) []*cursor {
+	pieces := parts.Divide(m.routes.Table(), hashes)
+	m.shards += len(pieces)
+	page := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
+	cursors := make([]*cursor, len(pieces))
+	for i, piece := range pieces {
+		cursors[i] = &cursor{
+			merge:     m,
+			piece:     piece,
+			remaining: s,
+			page:      min(firstPageBytes, page),
+			max:       page,
+			next:      make(chan *kvpb.Response, 1),
+			more:      true,
 		}
-		if more {
-			m.cursors = append(m.cursors, c)
+		cursors[i].requestPage()
+	}
+	return cursors
+}
+
+// add waits for the next page of each empty cursor, and puts those with records into the heap. A
+// cursor that has moved leaves its place and its part of the window to new ones.
+func (m *merge) add(empty ...*cursor) error {
+	for i := 0; i < len(empty); i++ {
+		c := empty[i]
+		more, err := c.nextPage()
+		switch {
+		case errors.Is(err, errMoved):
+			m.shards--
+			empty = append(empty, m.open(c.piece.Hashes, c.remaining, 2*c.max)...)
+		case err != nil:
+			return err
+		case more:
+			heap.Push(m, c)
 		}
 	}
-	heap.Init(m)
 	return nil
 }
 
@@ -149,14 +167,6 @@ func (m *merge) fixHeap(c *cursor) error {
 		heap.Fix(m, 0)
 		return nil
 	}
-	more, err := c.nextPage()
-	if err != nil {
-		return err
-	}
-	if more {
-		heap.Fix(m, 0)
-		return nil
-	}
 	// Pop would compare the empty cursor, so the last one takes its place.
 	last := len(m.cursors) - 1
 	m.cursors[0] = m.cursors[last]
@@ -164,7 +174,7 @@ func (m *merge) fixHeap(c *cursor) error {
 	if last > 0 {
 		heap.Fix(m, 0)
 	}
-	return nil
+	return m.add(c)
 }
 
 // Len, Less, Swap, Push and Pop are for container/heap.
@@ -184,14 +194,15 @@ func (m *merge) precedes(a, b []byte) bool {
 
 func (m *merge) Swap(i, j int) { m.cursors[i], m.cursors[j] = m.cursors[j], m.cursors[i] }
 
-// Push and Pop are unused: fixHeap removes cursors and none are added.
-func (m *merge) Push(any) { panic("a merge takes no further cursors") }
+func (m *merge) Push(c any) { m.cursors = append(m.cursors, c.(*cursor)) }
+
+// Pop is unused.
 func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 
 // cursor is one shard's part of a scan.
 type cursor struct {
 	merge     *merge
-	from      dispatch.Pin
+	piece     parts.Piece
 	remaining span // the range not yet received
 	page      int  // bytes of the next page; doubles up to max
 	max       int
@@ -231,7 +242,7 @@ func (c *cursor) requestPage() {
 	c.pages++
 	c.fetching = true
 	next := c.next
-	c.merge.fetch(c.merge.ctx, c.from, r, func(response *kvpb.Response) { next <- c.merge.held.admit(response, c.excess(response)) })
+	c.merge.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) { next <- c.merge.held.admit(response, c.excess(response)) })
 }
 
 // excess is the size of a record that alone is larger than a page. Such a record ends its page.
@@ -242,6 +253,9 @@ func (c *cursor) excess(response *kvpb.Response) int {
 	}
 	return len(records[len(records)-1].Value)
 }
+
+// errMoved ends a cursor whose shard has been replaced.
+var errMoved = errors.New("other routes have replaced the shard")
 
 // nextPage loads the next page and prefetches another if it is likely to be needed. It returns
 // false at the end of the shard. A page is empty if all its keys had expired.
@@ -259,15 +273,20 @@ func (c *cursor) nextPage() (bool, error) {
 		case <-c.merge.ctx.Done():
 			return false, c.merge.ctx.Err()
 		}
+		if response == nil {
+			return false, errMoved
+		}
 		if d := response.GetError(); d != nil {
 			return false, kvpb.Error(d)
 		}
+		c.merge.held.release(c.held) // of a page that had only records of other pieces
 		c.held = c.excess(response)
 		page := response.GetScanPage()
 		c.records, c.more = page.Records, page.More
 		if err := c.verify(page); err != nil {
 			return false, err
 		}
+		c.records = c.piece.Own(c.records)
 		if !c.more {
 			break
 		}
@@ -286,14 +305,14 @@ func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 		page.Last = page.Records[n-1].Key // a store of an earlier version
 	}
 	if page.More && !c.remaining.holds(page.Last) {
-		return fault(c.from.Shard, "a page that continues outside the requested range")
+		return fault(c.piece.Pin.Shard, "a page that continues outside the requested range")
 	}
 	for i, r := range c.records {
 		if i > 0 && !c.merge.precedes(c.records[i-1].Key, r.Key) {
-			return fault(c.from.Shard, fmt.Sprintf("key %q out of order", r.Key))
+			return fault(c.piece.Pin.Shard, fmt.Sprintf("key %q out of order", r.Key))
 		}
 		if !c.remaining.holds(r.Key) {
-			return fault(c.from.Shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
+			return fault(c.piece.Pin.Shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
 		}
 	}
 	return nil

@@ -2,9 +2,7 @@ package router
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // checkRange checks the bounds of a scan or range deletion. The start may be one byte longer
@@ -28,12 +26,4 @@ func bounds(prefix, start, end []byte) (from, to []byte) {
 		return prefix, kvpb.PrefixEnd(prefix)
 	}
 	return start, end
-}
-
-// shardsOf returns the shards that may hold keys with the prefix.
-func shardsOf(table *routes.Table, prefix []byte) []*routes.Route {
-	if tag := partition.Tag(prefix); len(prefix) > 0 && len(tag) < len(prefix) {
-		return []*routes.Route{table.Find(prefix)} // all its keys share the tag
-	}
-	return table.Routes()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/parts"
 )
 
 const (
@@ -89,8 +90,7 @@ func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume f
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	table, d := s.dispatcher.Routes()
-	if d != nil {
+	if _, d := s.dispatcher.Routes(); d != nil {
 		return kvpb.Error(d)
 	}
 	// Cancel prefetches if the scan ends early.
@@ -98,8 +98,8 @@ func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume f
 	defer cancel()
 	held := &gathering{limiter: s.gathered}
 	defer held.end()
-	m := newMerge(ctx, table, r, keys, s.config.ScanWindowBytes, s.fetchPage, held)
-	if err := m.begin(); err != nil {
+	m := newMerge(ctx, s.cache, r, keys, s.fetchPage, held)
+	if err := m.begin(parts.HashesOf(r.Prefix), s.config.ScanWindowBytes); err != nil {
 		return err
 	}
 	return consume(m)
@@ -107,10 +107,12 @@ func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume f
 
 // fetchPage asks for one page. Each page has a deadline of its own: a scan may
 // take as long as its client likes.
-func (s *server) fetchPage(ctx context.Context, from dispatch.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+func (s *server) fetchPage(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 	guard.From(ctx).Pace(ctx)
 	req := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: r}}
-	s.dispatcher.StartPinned(ctx, from, req, s.stepDeadline(ctx), respond)
+	s.dispatcher.StartPinned(ctx, dispatch.Pinned{
+		Pin: from, Request: req, Deadline: s.stepDeadline(ctx), Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
+	})
 }
 
 // sendRecords sends records until the end or the first error. Records merged before an error

@@ -219,8 +219,7 @@ func TestScanOfATagReadsOneShard(t *testing.T) {
 	}
 }
 
-// A scan over a shard whose range changed must not pretend to be complete.
-func TestScanStopsWhenShardRangeChanges(t *testing.T) {
+func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
 	h := open(t, 2, router.Config{})
 	for i := range 100 {
 		h.put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
@@ -234,7 +233,7 @@ func TestScanStopsWhenShardRangeChanges(t *testing.T) {
 		return nil, false
 	})
 	got, err := h.scan(t, &kvpb.ScanRequest{})
-	if reasonOf(t, err) != kvpb.Reason_REASON_EPOCH_STALE {
+	if err != nil || len(got) != 100 {
 		t.Fatalf("%d records, %v", len(got), err)
 	}
 }

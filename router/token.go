@@ -17,7 +17,8 @@ import (
 //
 // For a scan the position is the last key returned. For a range deletion it is a hash in the
 // shard (resumeHash) and the key to resume at. Tokens are opaque to clients; the checksum
-// detects those of another call. A scan's token is valid in any cluster.
+// detects those of another call. A scan's token is valid in any cluster. token_split.go has the
+// position of a range deletion in a shard that comes from a split.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -33,10 +34,12 @@ func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	switch {
 	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has an invalid length of %d bytes: pass it unchanged", len(token))
+	case token[0] == splitTokenFormat:
+		return nil, foreignToken() // a range deletion's
 	case token[0] != tokenFormat:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
 	case binary.BigEndian.Uint32(token[1:]) != checksum:
-		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token belongs to another range or direction, or is damaged")
+		return nil, foreignToken()
 	}
 	return token[tokenHead:], nil
 }
@@ -67,6 +70,10 @@ func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 		return nil, damagedToken()
 	}
 	return last, d
+}
+
+func foreignToken() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token belongs to another range or direction, or is damaged")
 }
 
 func damagedToken() *kvpb.ErrorDetail {

@@ -34,6 +34,7 @@ type Write struct {
 	session  *Session
 	sequence uint64
 	stamped  *kvpb.Session
+	forked   bool
 }
 
 // Begin numbers a write. End it.
@@ -44,6 +45,10 @@ func (s *Session) Begin() *Write {
 	s.ended = append(s.ended, false)
 	return w
 }
+
+// Fork returns the write for one of the shards to which it goes at once. A fork has the same
+// sequence and its own stamp. Ending it does nothing: the write lasts until w ends.
+func (w *Write) Fork() *Write { return &Write{session: w.session, sequence: w.sequence, forked: true} }
 
 // Stamp returns the session header of all attempts. The first call fixes it.
 func (w *Write) Stamp() *kvpb.Session {
@@ -72,6 +77,9 @@ func (s *Session) SyncClock(nowMs uint64) { s.ahead.Store(int64(nowMs) - time.No
 
 // End declares that the write will not be retried.
 func (w *Write) End() {
+	if w.forked {
+		return
+	}
 	s := w.session
 	s.mu.Lock()
 	defer s.mu.Unlock()

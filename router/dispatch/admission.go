@@ -75,7 +75,13 @@ func (a *admission) acquireBytes(bytes int, largeWrite bool) bool {
 	return a.bytes.TryAcquire(bytes) || a.bytes.TryAcquireAlone(bytes)
 }
 
-// release undoes acquire.
+// force admits a request beyond the limits.
+func (a *admission) force(bytes int) {
+	a.requests.ForceAcquire(1)
+	a.bytes.ForceAcquire(bytes)
+}
+
+// release undoes acquire or force.
 func (a *admission) release(bytes int) {
 	a.requests.Release(1)
 	a.bytes.Release(bytes)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routes"
 )
 
 // A leader transfer causes several redirects. They must not count as failures.
@@ -40,5 +41,18 @@ func TestBackoffIsShortOnlyDuringAnElection(t *testing.T) {
 	}
 	if p := backoff(electionBackoffs-1, retrySame, 0); p < maxBackoff/2 {
 		t.Errorf("it pauses for %v at a busy store", p)
+	}
+}
+
+func TestAShardWithoutItsFirstLeaderIsPolledQuicklyForAWhile(t *testing.T) {
+	f := &flight{route: &routes.Route{}}
+	for ; f.backoffs < maxShortBackoffs; f.backoffs++ {
+		if p := f.nextBackoff(retryOther, 0); p > 2*shortBackoff {
+			t.Fatalf("backoff %d lasts %v", f.backoffs, p)
+		}
+	}
+	f.backoffs += electionBackoffs
+	if p := f.nextBackoff(retryOther, 0); p < maxBackoff/2 {
+		t.Errorf("it pauses for %v in a long outage", p)
 	}
 }

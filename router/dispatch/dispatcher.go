@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/backend"
@@ -88,21 +87,6 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
 }
 
-// Pin names a shard and the version of its range.
-type Pin struct {
-	Shard   ident.ShardID
-	Version uint64
-}
-
-// PinOf returns the shard of a route with its present range.
-func PinOf(r *routes.Route) Pin { return Pin{Shard: r.Shard, Version: r.Epoch.Version} }
-
-// StartPinned is Start for one shard's part of a call, such as a page of a scan. If the shard's
-// range has changed, the call was divided by outdated routes and the part fails with EPOCH_STALE.
-func (d *Dispatcher) StartPinned(ctx context.Context, pin Pin, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, pin: &pin, deadline: deadline, respond: respond})
-}
-
 // Routes returns the current route table, or NOT_READY before the first.
 func (d *Dispatcher) Routes() (*routes.Table, *kvpb.ErrorDetail) {
 	table := d.cache.Table()
@@ -147,14 +131,14 @@ func (d *Dispatcher) launch(f *flight) {
 	}
 	f.write = request.Writes(f.req)
 	f.stale = request.Stale(f.req) != nil
-	if f.write && f.req.Session.GetClient() == 0 {
+	if f.write && f.req.Session.GetClient() == 0 && f.routerWrite == nil {
 		f.routerWrite = d.session.Begin()
 	}
 	f.bytes = int64(f.req.SizeVT())
 	parts, _ := request.Parts(f.req)
 	f.memory = int(f.bytes) + parts*partBytes
 	if denied == nil {
-		denied = d.admission.acquire(f.memory, f.isLargeWrite())
+		denied = d.admit(f)
 	}
 	if denied != nil {
 		f.fail(denied)
@@ -168,14 +152,29 @@ func (d *Dispatcher) launch(f *flight) {
 	f.attempt()
 }
 
-// record releases the admission slot of a finished flight and updates the metrics.
-func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
+// admit takes an admission slot. A part that inherits an unknown outcome always gets one, because
+// only its response can settle the write.
+func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
+	if f.ambiguousErr != nil {
+		d.admission.force(f.memory)
+		return nil
+	}
+	return d.admission.acquire(f.memory, f.isLargeWrite())
+}
+
+// release frees the admission slots of a flight that has ended.
+func (d *Dispatcher) release(f *flight) {
 	if f.admitted {
 		d.admission.release(f.memory)
 	}
 	if f.backoffs > 0 {
 		d.admission.endWait(f.ctx)
 	}
+}
+
+// record releases the admission slot of a finished flight and updates the metrics.
+func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
+	d.release(f)
 	if r.GetError() == nil && f.caller.Metered() {
 		f.caller.ChargeResponse(r.SizeVT())
 	}

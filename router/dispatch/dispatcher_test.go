@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/parts"
 )
 
 func TestARequestOfAnUnknownKindReachesNoStore(t *testing.T) {
@@ -23,17 +24,21 @@ func TestARequestOfAnUnknownKindReachesNoStore(t *testing.T) {
 	}
 }
 
-func TestAPinnedRequestFailsIfTheRangeOfItsShardHasChanged(t *testing.T) {
+func TestAPinnedRequestMovesIfTheRangeOfItsShardHasChanged(t *testing.T) {
 	h := open(t, 1)
 	table, _ := h.kv.dispatcher.Routes()
-	current := dispatch.PinOf(table.Routes()[0])
-	outdated := dispatch.Pin{Shard: current.Shard, Version: current.Version - 1}
-	for pin, want := range map[dispatch.Pin]kvpb.Reason{current: kvpb.Reason_REASON_UNSPECIFIED, outdated: kvpb.Reason_REASON_EPOCH_STALE} {
-		responses := make(chan *kvpb.Response, 1)
-		page := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Limit: 1, MaxBytes: 1 << 10}}}
-		h.kv.dispatcher.StartPinned(guard.Trusted(t.Context()), pin, page, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
-		if got := (<-responses).GetError(); got.GetReason() != want {
-			t.Errorf("pinned to %v: %v, want %v", pin, got, want)
+	current := parts.PinOf(table.Routes()[0])
+	outdated := parts.Pin{Shard: current.Shard, Version: current.Version - 1}
+	for pin, want := range map[parts.Pin]bool{current: false, outdated: true} {
+		moved := make(chan bool, 1)
+		h.kv.dispatcher.StartPinned(guard.Trusted(t.Context()), dispatch.Pinned{
+			Pin: pin, Deadline: time.Now().Add(10 * time.Second),
+			Request: &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Limit: 1, MaxBytes: 1 << 10}}},
+			Respond: func(*kvpb.Response) { moved <- false },
+			Moved:   func(*parts.Doubt) { moved <- true },
+		})
+		if got := <-moved; got != want || h.kv.dispatcher.Inflight() != 0 {
+			t.Errorf("pinned to %v: moved is %v, and %d requests are in flight", pin, got, h.kv.dispatcher.Inflight())
 		}
 	}
 }

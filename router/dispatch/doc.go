@@ -17,6 +17,9 @@
 // A batch of writes becomes one flight for each shard. Scans and range deletions start a flight for
 // each page, with StartPinned.
 //
+// When a shard splits, a flight that is routed by its key goes on at a child. A pinned one ends, and
+// its caller divides the part again (package parts).
+//
 // A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine
 // only while it waits for memory.
 //
@@ -28,7 +31,8 @@
 //	when the router answers BUSY                   admission.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
-//	how a batch is split and answered              batchwrite.go
+//	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
+//	retries after a split; parts that move         split.go; pinned.go
 //	a request metric; the slow log                 metrics.go; slow.go
 //	a request's validation, routing key or name    shard/request/kinds.go
 //	default timeout, queue delay, slow threshold   router/config.go

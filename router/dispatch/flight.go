@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -25,14 +26,15 @@ import (
 //  1. attempt looks up the shard, chooses a replica and queues the request on that store's stream.
 //  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
 //  3. The flight finishes, or returns to step 1. It does so at once if it learned what to change
-//     (a new leader, the store's time, a replica too old for a stale read), else after a backoff.
+//     (a new leader, a split, the store's time, a replica too old for a stale read), else after a
+//     backoff.
 //
 // Invariants:
 //
 //   - A flight has one owner at a time, and so no lock: the goroutine that starts it, the store's
 //     stream, the backoff timer, or a goroutine that waits for memory. Queueing an attempt or
 //     starting a timer transfers it, and the former owner must not touch it afterwards.
-//   - Every path ends in finish, exactly once.
+//   - Every path ends in finish, or in move if the flight is pinned, exactly once.
 //   - All attempts of a write carry the same session and sequence, so the shard applies one of
 //     them and answers the others with its outcome.
 //   - Once an attempt may have taken effect, only a result from the shard's log settles the write.
@@ -41,9 +43,9 @@ type flight struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // ends when the client stops waiting
 	req        *kvpb.Request
-	pin        *Pin // nil if the request is routed by its key
+	pin        *parts.Pin // nil if the request is routed by its key
 	deadline   time.Time
-	// respond is called exactly once and must not block.
+	// respond is called exactly once and must not block. move passes nil.
 	respond func(*kvpb.Response)
 
 	// Set by launch.
@@ -65,6 +67,7 @@ type flight struct {
 	hintedStore    ident.StoreID // target of the next attempt, if not zero
 	followedHint   bool          // the last attempt went to hintedStore
 	faults         uint8         // attempts answered with FAULT
+	shortBackoffs  uint8         // those of backoffs that awaited a shard's first leader
 	// lastErr is why the last attempt failed, nil before the first.
 	lastErr *kvpb.ErrorDetail
 	// routerWrite is the write in the router's session, if the client has none.
@@ -103,9 +106,9 @@ func (f *flight) attempt() {
 		f.fail(detail)
 		return
 	}
-	route, detail := f.find(table)
-	if detail != nil {
-		f.fail(detail)
+	route := f.find(table)
+	if route == nil {
+		f.move()
 		return
 	}
 	f.chooseStore(route)
@@ -116,16 +119,12 @@ func (f *flight) attempt() {
 	f.send(table)
 }
 
-func (f *flight) find(table *routes.Table) (*routes.Route, *kvpb.ErrorDetail) {
+// find returns nil if other routes have replaced the shard to which the flight is pinned.
+func (f *flight) find(table *routes.Table) *routes.Route {
 	if f.pin == nil {
-		return table.Find(request.Key(f.req)), nil
+		return table.Find(request.Key(f.req))
 	}
-	route := table.Shard(f.pin.Shard)
-	if route == nil || route.Epoch.Version != f.pin.Version {
-		return nil, kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE,
-			"the range of shard %d changed: resend the rest of the request", f.pin.Shard)
-	}
-	return route, nil
+	return f.pin.Route(table)
 }
 
 // chooseStore picks the leader first. After failures it rotates through the replicas and
@@ -213,6 +212,12 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 	if d.Store == 0 {
 		d.Store = uint64(f.store)
 	}
+	successors := d.Successors
+	d.Successors = nil // they are for routers: a client has no use for replica IDs
+	if d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0 {
+		f.followSplit(d, successors)
+		return
+	}
 	if d.Reason == kvpb.Reason_REASON_TOO_STALE && (f.attempts == 1 || f.followedHint) {
 		f.retryNow(d) // at the leader
 		return
@@ -237,7 +242,7 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 		f.ambiguousErr = d
 	}
 	newLeader := f.dispatcher.cache.Hint(f.route.Shard, d.Leader)
-	if newLeader && f.fastRetries < maxFastRetries {
+	if (newLeader || f.hasBetterRoute()) && f.fastRetries < maxFastRetries {
 		f.retryNow(d)
 		return
 	}
@@ -328,7 +333,7 @@ func (f *flight) retryLater(why *kvpb.ErrorDetail, v verdict, atLeast time.Durat
 		f.failedAttempts++
 	}
 	f.unreserve()
-	wait := min(time.Until(f.deadline), backoff(f.backoffs, v, atLeast))
+	wait := min(time.Until(f.deadline), f.nextBackoff(v, atLeast))
 	f.backoffs++
 	time.AfterFunc(wait, f.attempt) // transfers ownership
 }

@@ -17,6 +17,8 @@ type metrics struct {
 	slow     prometheus.Counter
 	stages   [3]prometheus.Observer // router, wire, store
 	calls    map[string]callMetrics
+
+	multiHashBatches prometheus.Counter
 }
 
 type callMetrics struct {
@@ -35,6 +37,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		slow: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "miruvor_router_slow_requests_total", Help: "Requests slower than the threshold of the slow log.",
 		}),
+		multiHashBatches: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "miruvor_router_multi_hash_atomic_batches_total",
+			Help: "Atomic batches and MSETNX whose keys have several hashes. They fail once a split separates the keys.",
+		}),
 		calls: map[string]callMetrics{},
 	}
 	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // the metric exists before the first retry
@@ -52,7 +58,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	for _, call := range request.Names() {
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), seconds.WithLabelValues(call)}
 	}
-	r.MustRegister(m.requests, m.retries, m.slow, stages, seconds)
+	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, stages, seconds)
 	return m
 }
 

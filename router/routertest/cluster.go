@@ -25,7 +25,8 @@ type Cluster struct {
 	Stores []*Store // store n is Stores[n-1]
 
 	mu     sync.Mutex
-	shards map[ident.ShardID]*shard
+	shards map[ident.ShardID]*shard // those that have split included
+	lastID ident.ShardID
 	script Script
 	hints  bool
 	// requests counts those that each store received.
@@ -47,6 +48,8 @@ type shard struct {
 	leader ident.StoreID // zero while there is none
 	term   uint64
 	data   *fsmtest.Store
+	// children have replaced the shard, unless they are nil.
+	children []*shard
 }
 
 // New starts stores and cuts the hash space into shards; shard s is led by
@@ -54,7 +57,7 @@ type shard struct {
 func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
 	c := &Cluster{
-		shards: map[ident.ShardID]*shard{}, hints: true,
+		shards: map[ident.ShardID]*shard{}, lastID: ident.ShardID(shards), hints: true,
 		requests: map[ident.StoreID]int{}, changed: make(chan struct{}),
 	}
 	for n := range stores {
@@ -109,7 +112,9 @@ func (c *Cluster) Applied(key string) int {
 	defer c.mu.Unlock()
 	n := 0
 	for _, s := range c.shards {
-		n += s.data.WritesOf(key)
+		if s.children == nil {
+			n += s.data.WritesOf(key)
+		}
 	}
 	return n
 }
@@ -140,7 +145,7 @@ func (c *Cluster) ShardOf(key string) ident.ShardID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, s := range c.shards {
-		if s.of.Contains(partition.Of([]byte(key))) {
+		if s.children == nil && s.of.Contains(partition.Of([]byte(key))) {
 			return id
 		}
 	}
@@ -151,24 +156,35 @@ func (c *Cluster) ShardOf(key string) ident.ShardID {
 func (c *Cluster) Publish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.version++
 	c.routes = nil
 	for _, s := range c.shards {
-		r := &pdpb.Route{
-			Shard: uint64(s.id),
-			Range: &metapb.HashRange{First: uint32(s.of.First), Last: uint32(s.of.Last)},
-			Epoch: &metapb.Epoch{Generation: s.epoch.Generation, Version: s.epoch.Version},
-			Term:  s.term,
+		if s.children == nil {
+			c.routes = append(c.routes, c.route(s))
 		}
-		for _, st := range c.Stores {
-			peer := uint64(ident.NewPeerID(st.ID, 1, 1))
-			r.Peers = append(r.Peers, &metapb.Peer{Id: peer, Store: uint64(st.ID), Role: metapb.PeerRole_PEER_ROLE_VOTER})
-			if st.ID == s.leader {
-				r.Leader = peer
-			}
-		}
-		c.routes = append(c.routes, r)
 	}
+	c.announce()
+}
+
+func (c *Cluster) route(s *shard) *pdpb.Route {
+	r := &pdpb.Route{
+		Shard: uint64(s.id),
+		Range: &metapb.HashRange{First: uint32(s.of.First), Last: uint32(s.of.Last)},
+		Epoch: &metapb.Epoch{Generation: s.epoch.Generation, Version: s.epoch.Version},
+		Term:  s.term,
+	}
+	for _, st := range c.Stores {
+		peer := uint64(ident.NewPeerID(st.ID, 1, 1))
+		r.Peers = append(r.Peers, &metapb.Peer{Id: peer, Store: uint64(st.ID), Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		if st.ID == s.leader {
+			r.Leader = peer
+		}
+	}
+	return r
+}
+
+// announce sends c.routes to the routers.
+func (c *Cluster) announce() {
+	c.version++
 	close(c.changed)
 	c.changed = make(chan struct{})
 }

@@ -2,5 +2,6 @@
 // serve real connections, share one in-memory state and fail as scripted.
 //
 // Each shard is the real state machine (package fsmtest) without Raft: there is one copy of the
-// data, and leadership is what the test declares it to be.
+// data, and leadership is what the test declares it to be. A test may also split a shard, and let
+// its parent return.
 package routertest

@@ -16,7 +16,7 @@ func (c *Cluster) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 		apply := func() *kvpb.Response {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			return c.shards[ident.ShardID(r.Target.Shard)].data.Do(r)
+			return c.execute(store, c.shards[ident.ShardID(r.Target.Shard)], r)
 		}
 		if answer, played := script(store, r, apply); played {
 			return answer
@@ -25,8 +25,22 @@ func (c *Cluster) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.shards[ident.ShardID(r.Target.Shard)]
+	if refusal := c.unavailable(store, s, r); refusal != nil {
+		return Refuse(refusal)
+	}
 	if refusal := c.refusal(store, s, r); refusal != nil {
 		return Refuse(refusal)
+	}
+	return c.execute(store, s, r)
+}
+
+// execute runs a request regardless of leadership.
+func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.Response {
+	if refusal := c.unavailable(store, s, r); refusal != nil {
+		return Refuse(refusal)
+	}
+	if key := s.foreignKey(r); key != nil {
+		return Refuse(kvpb.Detail(kvpb.Reason_REASON_FAULT, "the router sent the key %q to shard %d, which does not own it", key, s.id))
 	}
 	return s.data.Do(r)
 }
@@ -38,8 +52,6 @@ func Refuse(d *kvpb.ErrorDetail) *kvpb.Response {
 
 func (c *Cluster) refusal(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.ErrorDetail {
 	switch {
-	case s == nil:
-		return kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "store %d does not host shard %d", store, r.Target.Shard)
 	case s.leader != store:
 		d := kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "store %d does not lead shard %d", store, s.id)
 		d.Term = s.term

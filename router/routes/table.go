@@ -22,9 +22,10 @@ type Table struct {
 	PDs     []string
 	Routers []*pdpb.RouterReport
 
-	cover  *partition.Table
-	routes []*Route // in the order of the cover
-	addrs  map[ident.StoreID]string
+	cover     *partition.Table
+	routes    []*Route // in the order of the cover
+	positions map[ident.ShardID]int
+	addrs     map[ident.StoreID]string
 }
 
 // Route is where requests for one shard go. It never changes either.
@@ -42,12 +43,20 @@ type Route struct {
 }
 
 // Find returns the route of a key.
-func (t *Table) Find(key []byte) *Route { return t.routes[t.cover.Find(partition.Of(key))] }
+func (t *Table) Find(key []byte) *Route { return t.FindHash(partition.Of(key)) }
+
+// FindHash returns the route of a hash.
+func (t *Table) FindHash(h partition.Hash) *Route { return t.routes[t.cover.Find(h)] }
+
+// Overlapping lists the routes that own a hash of a range, in order. Do not change it.
+func (t *Table) Overlapping(r partition.Range) []*Route {
+	return t.routes[t.cover.Find(r.First) : t.cover.Find(r.Last)+1]
+}
 
 // Shard returns the route of a shard, nil if there is none.
 func (t *Table) Shard(id ident.ShardID) *Route {
-	i := t.position(id)
-	if i < 0 {
+	i, found := t.positions[id]
+	if !found {
 		return nil
 	}
 	return t.routes[i]
@@ -62,32 +71,22 @@ func (t *Table) Addr(store ident.StoreID) string { return t.addrs[store] }
 // Addrs says where every known store listens. Do not change it.
 func (t *Table) Addrs() map[ident.StoreID]string { return t.addrs }
 
-func (t *Table) position(id ident.ShardID) int {
-	return slices.IndexFunc(t.routes, func(r *Route) bool { return r.Shard == id })
-}
-
 // with returns the table after an update from the placement driver. The
 // receiver is nil at first.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers}
-	cached := map[ident.ShardID]*Route{}
-	if t != nil {
-		if t.Cluster.Conflicts(next.Cluster) {
-			return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
-		}
-		for _, r := range t.routes {
-			cached[r.Shard] = r
-		}
+	if t != nil && t.Cluster.Conflicts(next.Cluster) {
+		return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
 	}
-	routes, err := merge(cached, u)
+	routes, err := t.parse(u)
 	if err != nil {
 		return nil, err
 	}
-	if next.cover, err = cover(routes); err != nil {
-		return nil, err
+	if t != nil {
+		routes = t.merge(routes)
 	}
-	for i := range next.cover.Len() {
-		next.routes = append(next.routes, routes[next.cover.At(i).Shard])
+	if err := next.setRoutes(routes); err != nil {
+		return nil, err
 	}
 	next.addrs = map[ident.StoreID]string{}
 	if t != nil {
@@ -119,19 +118,45 @@ func (t *Table) carryOver(old *Table, u *pdpb.RouteUpdate) {
 	}
 }
 
-// merge applies the update to the cached routes.
-func merge(cached map[ident.ShardID]*Route, u *pdpb.RouteUpdate) (map[ident.ShardID]*Route, error) {
-	routes := map[ident.ShardID]*Route{}
-	if !u.Full {
-		maps.Copy(routes, cached)
-	}
-	for _, r := range u.Routes {
-		if r.Range == nil || r.Epoch == nil || r.Shard == 0 {
+// parse checks the routes of an update and converts them. The receiver may be nil.
+func (t *Table) parse(u *pdpb.RouteUpdate) ([]*Route, error) {
+	routes := make([]*Route, len(u.Routes))
+	for i, r := range u.Routes {
+		if r.Range == nil || r.Range.Last < r.Range.First || r.Epoch == nil || r.Shard == 0 {
 			return nil, fmt.Errorf("the route of shard %d lacks its range or epoch", r.Shard)
 		}
-		routes[ident.ShardID(r.Shard)] = newRoute(r, cached[ident.ShardID(r.Shard)])
+		var old *Route
+		if t != nil {
+			old = t.Shard(ident.ShardID(r.Shard))
+		}
+		routes[i] = newRoute(r, old)
+		if !u.Full && old != nil && old.Range != routes[i].Range {
+			return nil, fmt.Errorf("shard %d has the range %v, and the update gives it %v", r.Shard, old.Range, routes[i].Range)
+		}
 	}
-	return routes, nil
+	if !u.Full {
+		return routes, nil
+	}
+	_, err := cover(routes) // cached routes must not hide a gap
+	return routes, err
+}
+
+// setRoutes gives a new table its routes, which must cover every hash once.
+func (t *Table) setRoutes(routes []*Route) (err error) {
+	if t.cover, err = cover(routes); err != nil {
+		return err
+	}
+	t.routes = make([]*Route, len(routes))
+	t.positions = make(map[ident.ShardID]int, len(routes))
+	for _, r := range routes {
+		if _, twice := t.positions[r.Shard]; twice {
+			return fmt.Errorf("shard %d has two ranges", r.Shard)
+		}
+		i := t.cover.Find(r.Range.First)
+		t.routes[i] = r
+		t.positions[r.Shard] = i
+	}
+	return nil
 }
 
 func newRoute(r *pdpb.Route, old *Route) *Route {
@@ -192,7 +217,7 @@ func (r *Route) setGeneration(generation uint32) {
 	r.Target = &kvpb.Target{Shard: uint64(r.Shard), Epoch: r.Epoch}
 }
 
-func cover(routes map[ident.ShardID]*Route) (*partition.Table, error) {
+func cover(routes []*Route) (*partition.Table, error) {
 	pieces := make([]partition.Piece, 0, len(routes))
 	for _, r := range routes {
 		pieces = append(pieces, partition.Piece{Shard: r.Shard, Range: r.Range})
@@ -207,6 +232,6 @@ func cover(routes map[ident.ShardID]*Route) (*partition.Table, error) {
 func (t *Table) replacing(r *Route) *Table {
 	next := *t
 	next.routes = slices.Clone(t.routes)
-	next.routes[t.position(r.Shard)] = r
+	next.routes[t.positions[r.Shard]] = r
 	return &next
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Options configures a Store. The zero value is ready for use.
@@ -31,11 +32,13 @@ type Options struct {
 //
 // A test that wants a delay or a failure puts its own function in front of Do.
 type Store struct {
-	now func() time.Time
+	now    func() time.Time
+	hashes partition.Range
 
 	mu       sync.Mutex
 	shard    *Shard
 	seen     map[attempt]bool
+	batches  map[attempt]storedBatch
 	replayed int
 }
 
@@ -48,7 +51,7 @@ func NewStore(o Options) *Store {
 		o.Now = time.Now
 	}
 	shard := newShard(cmp.Or(o.Shard, 1), fsm.State{Level: level.Newest, VersionBase: o.VersionBase})
-	return &Store{now: o.Now, shard: shard, seen: map[attempt]bool{}}
+	return &Store{now: o.Now, shard: shard, hashes: partition.Whole, seen: map[attempt]bool{}, batches: map[attempt]storedBatch{}}
 }
 
 func (s *Store) nowMs() uint64 { return uint64(s.now().UnixMilli()) }
@@ -60,7 +63,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	if page := r.GetScanPage(); page != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: s.scanPage(page)}}
 	}
-	response := s.shard.Do(r, s.nowMs())
+	response := s.do(r)
 	if got := response.GetGet(); r.LongestValue > 0 && got.GetLength() > uint64(r.LongestValue) {
 		got.Value = nil
 	}

@@ -1,0 +1,90 @@
+package routertest
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Split ends a shard, which from then on refuses every request with its successors. The children
+// do not run until Lead is called for them. The placement driver reports them only after Publish.
+func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	parent := c.shards[id]
+	// The cut is near the middle, and differs in each attempt.
+	width := parent.of.Last - parent.of.First
+	cut := parent.of.First + width/8*partition.Hash(3+c.lastID%3)
+	for _, of := range []partition.Range{{First: parent.of.First, Last: cut}, {First: cut + 1, Last: parent.of.Last}} {
+		c.lastID++
+		child := &shard{id: c.lastID, of: of, data: parent.data.Child(c.lastID, of)}
+		child.epoch.Generation, child.epoch.Version = parent.epoch.Generation+1, parent.epoch.Version+1
+		c.shards[child.id] = child
+		parent.children = append(parent.children, child)
+	}
+	return c.lastID - 1, c.lastID
+}
+
+// Return lets a shard go on from its end, as after a recovery during its split. Its children must
+// not have split. They vanish with all that they have written. The placement driver reports it only
+// after Publish.
+func (c *Cluster) Return(id ident.ShardID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	parent := c.shards[id]
+	for _, child := range parent.children {
+		delete(c.shards, child.id)
+	}
+	parent.children = nil
+	parent.epoch.Generation += 2
+	parent.epoch.Version += 2
+}
+
+// Republish lets the placement driver send its last full table again, however outdated.
+func (c *Cluster) Republish() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.announce()
+}
+
+// Shards lists the shards that have not split, by ID.
+func (c *Cluster) Shards() []ident.ShardID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.shards)), func(id ident.ShardID) bool { return c.shards[id].children != nil })
+}
+
+// unavailable refuses a request to a shard that does not run yet, or no longer.
+func (c *Cluster) unavailable(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.ErrorDetail {
+	if s == nil || s.term == 0 {
+		return kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "store %d does not host shard %d", store, r.Target.Shard)
+	}
+	if s.children == nil {
+		return nil
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %d has split", s.id)
+	for _, child := range s.children {
+		route := c.route(child)
+		d.Successors = append(d.Successors, &kvpb.Successor{Shard: route.Shard, Range: route.Range, Epoch: route.Epoch, Peers: route.Peers})
+	}
+	return d
+}
+
+// foreignKey returns a key of the request that lies outside the shard, or nil.
+func (s *shard) foreignKey(r *kvpb.Request) []byte {
+	keys := [][]byte{request.Key(r)}
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		keys = append(keys, write.Of(w).Key)
+	}
+	for _, key := range keys {
+		if key != nil && !s.of.Contains(partition.Of(key)) {
+			return key
+		}
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package fsmtest
+
+import (
+	"encoding/binary"
+	"maps"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Child returns what a split makes of the store for one range: its records with those hashes, and
+// all its sessions. Versions and the time continue. The store itself does not change.
+func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &Store{
+		now: s.now, shard: s.shard.child(id, hashes), hashes: hashes,
+		seen: maps.Clone(s.seen), batches: maps.Clone(s.batches),
+	}
+}
+
+func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
+	child := newShard(id, s.machine.State())
+	owns := func(key []byte) bool { return hashes.Contains(partition.Of(key)) }
+	for key, n := range s.changes {
+		if owns([]byte(key)) {
+			child.changes[key] = n
+		}
+	}
+	batch := child.engine.NewBatch()
+	defer batch.Release()
+	it, err := s.view.Export()
+	invariant.NoError(err, "export the space")
+	defer it.Close()
+	expiries := uint64(0)
+	for ok := it.First(); ok; ok = it.Next() {
+		switch prefix := keys.Prefix(it.Key()[0]); {
+		case prefix == keys.Data && !owns(keys.UserKey(it.Key())):
+			continue
+		case prefix == keys.Expiry:
+			_, key, _, err := keys.ParseExpiry(it.Key(), it.Value())
+			invariant.NoError(err, "parse an expiry")
+			if !owns(key) {
+				continue
+			}
+			expiries++
+		}
+		batch.Put(child.view.Space(), it.Key(), it.Value())
+	}
+	batch.Delete(child.view.Space(), keys.ExpiryCount)
+	if expiries > 0 {
+		batch.Put(child.view.Space(), keys.ExpiryCount, binary.LittleEndian.AppendUint64(nil, expiries))
+	}
+	invariant.NoError(child.engine.Commit(batch, true), "write the child")
+	return child
+}
+
+// do executes a request that is no scan. The lock is held.
+//
+// A child answers the retry of a parent's non-atomic batch with the results of its own keys. Its
+// machine has the whole outcome, so do asks it with the whole batch and leaves out the others.
+func (s *Store) do(r *kvpb.Request) *kvpb.Response {
+	batch := r.GetBatchWrite()
+	if batch == nil || batch.Atomic || r.Session.GetClient() == 0 {
+		return s.shard.Do(r, s.nowMs())
+	}
+	a := attempt{r.Session.Client, r.Session.Sequence}
+	first, retried := s.batches[a]
+	if !retried {
+		response := s.shard.Do(r, s.nowMs())
+		if response.GetError() == nil {
+			s.batches[a] = storedBatch{s.shard.id, batch}
+		}
+		return response
+	}
+	if first.shard == s.shard.id {
+		return s.shard.Do(r, s.nowMs())
+	}
+	response := s.shard.Do(&kvpb.Request{Session: r.Session, Call: &kvpb.Request_BatchWrite{BatchWrite: first.request}}, s.nowMs())
+	if response.GetError() != nil {
+		return response
+	}
+	var own []*kvpb.WriteAnswer
+	for i, w := range first.request.Writes {
+		if s.hashes.Contains(partition.Of(write.Of(w).Key)) {
+			own = append(own, response.GetBatchWrite().Answers[i])
+		}
+	}
+	if len(own) != len(batch.Writes) {
+		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "sequence %d was used for a different request", a.sequence))
+	}
+	response.GetBatchWrite().Answers = own
+	return response
+}
+
+// storedBatch is a non-atomic batch and the shard that applied it.
+type storedBatch struct {
+	shard   ident.ShardID
+	request *kvpb.BatchWriteRequest
+}
