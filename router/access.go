@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -100,6 +101,7 @@ func (s *server) identify(ctx context.Context, p *peer.Peer, call *tap.Info) con
 		connection = &info.State
 	}
 	caller := s.guard.NewCaller("grpc", p.Addr)
+	load.AttachCaller(p.LocalAddr, caller)
 	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
 	return guard.With(ctx, caller)
 }

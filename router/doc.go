@@ -30,6 +30,7 @@
 //	how callers are identified and charged        access.go, package guard
 //	what the driver hears of a router; how often  report.go; pd/client/router.go
 //	connections to other routers                  peers.go, package pubsub
+//	hot keys, usage, the list of connections      load.go, package load
 //	metrics of routes and stores; of gRPC         metrics.go; frontend.go
 //	retries, overload, request metrics, slow log  package dispatch
 //	the validation of a request; size limits      shard/request; shard/command

@@ -18,8 +18,10 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/dispatch"
+	"github.com/miruvor/miruvor/router/load"
 )
 
 // frontend serves one client protocol. Its port is open from construction.
@@ -69,6 +71,7 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	f.services = gate.Registrar(f.server)
 	kvpb.RegisterKVServer(f.services, s)
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: r.cache})
+	loadpb.RegisterLoadServer(f.services, r.load)
 	healthpb.RegisterHealthServer(f.services, f.health)
 	reflection.Register(f.server) // it has only streams
 	f.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
@@ -76,7 +79,7 @@ func (r *Router) openGRPC(s *server, registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	limited := listen.Limit(l, r.config.MaxClients)
+	limited := listen.Limit(r.connections.Track(l, load.GRPC), r.config.MaxClients)
 	f.listener = limited
 	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	registry.MustRegister(

@@ -47,6 +47,7 @@ func (r *Router) newServer(registry *prometheus.Registry) *server {
 		UnreadResponses:  unread,
 		QueueOf:          queues.of,
 		SlowRequest:      r.config.SlowRequest,
+		Recorder:         r.recorder,
 		Log:              r.config.Log,
 		Metrics:          registry,
 	})

@@ -9,10 +9,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -35,6 +37,7 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
+		Recorder: r.recorder, ShardOf: redisStore{s}.shardOf,
 	})
 	if err != nil {
 		return err
@@ -47,6 +50,7 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
+	l = r.connections.Track(l, load.Redis)
 	if encryption != nil {
 		l = tls.NewListener(l, encryption)
 	}
@@ -121,6 +125,14 @@ func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest)
 
 // Ready reports whether the router has routes.
 func (s redisStore) Ready() bool { return s.cache.Table() != nil }
+
+// shardOf returns zero without routes.
+func (s redisStore) shardOf(key []byte) ident.ShardID {
+	if table := s.cache.Table(); table != nil {
+		return table.Find(key).Shard
+	}
+	return 0
+}
 
 // Status tells the state of the routes.
 func (s redisStore) Status() resp.Status {

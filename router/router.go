@@ -20,6 +20,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/rest"
 	"github.com/miruvor/miruvor/router/routes"
@@ -45,6 +46,10 @@ type Router struct {
 	guard     *guard.Guard
 	server    *server
 
+	recorder    *load.Recorder
+	connections load.Connections
+	load        *load.Service
+
 	grpc      *grpcFrontend
 	redis     *redis       // nil if disabled
 	mesh      *pubsub.Mesh // nil without redis
@@ -63,7 +68,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.connectStores, r.registerRoutes, r.registerLinks, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -114,6 +119,10 @@ func (r *Router) Run(ctx context.Context) error {
 			return nil
 		})
 	}
+	g.Go(func() error {
+		r.recorder.Run(ctx)
+		return nil
+	})
 	g.Go(func() error { return r.attach(ctx) })
 	g.Go(func() error {
 		<-ctx.Done()
@@ -186,8 +195,9 @@ func (r *Router) attach(ctx context.Context) error {
 		GrpcAddr: cmp.Or(r.config.Advertise, r.Addr()), MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
 	}
+	self.PeerAddr = r.peerAddr(ctx)
+	r.load.SetAddr(self.PeerAddr)
 	if r.mesh != nil {
-		self.PeerAddr = r.peerAddr(ctx)
 		self.PeerId = r.mesh.ID()
 	}
 	if err := r.report(ctx, self); ctx.Err() == nil {

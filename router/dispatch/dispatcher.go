@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -33,8 +35,10 @@ type Config struct {
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration
-	Log         *slog.Logger
-	Metrics     prometheus.Registerer
+	// Recorder gets samples and slow requests. With nil they are not reported.
+	Recorder *load.Recorder
+	Log      *slog.Logger
+	Metrics  prometheus.Registerer
 }
 
 // Dispatcher starts flights and holds what they share: routes, connections, the router's session
@@ -51,9 +55,10 @@ type Dispatcher struct {
 	largeValues largeValueLimiter
 	largeWrites *budget.Window
 
-	metrics *metrics
-	slow    *slowLog
-	closed  atomic.Bool
+	metrics  *metrics
+	recorder *load.Recorder
+	slow     *slowLog
+	closed   atomic.Bool
 }
 
 // New returns a Dispatcher and registers its metrics.
@@ -71,6 +76,7 @@ func New(c Config) *Dispatcher {
 		largeValues: largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
 		largeWrites: budget.NewWindow(writeWindowBytes),
 		metrics:     newMetrics(c.Metrics),
+		recorder:    cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
 		slow:        newSlowLog(c.Log, max(0, c.SlowRequest)),
 	}
 	d.admission.register(c.Metrics)
@@ -135,7 +141,8 @@ func (d *Dispatcher) launch(f *flight) {
 		f.routerWrite = d.session.Begin()
 	}
 	f.bytes = int64(f.req.SizeVT())
-	parts, _ := request.Parts(f.req)
+	parts, keys := request.Parts(f.req)
+	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + parts*partBytes
 	if denied == nil {
 		denied = d.admit(f)
@@ -177,6 +184,9 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	d.release(f)
 	if r.GetError() == nil && f.caller.Metered() {
 		f.caller.ChargeResponse(r.SizeVT())
+	}
+	if pick, ok := d.recorder.Pick(int(f.keys)); ok {
+		f.sample(pick, r)
 	}
 	s := f.stages(time.Now())
 	d.metrics.record(f, r, s)

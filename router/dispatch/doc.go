@@ -34,6 +34,7 @@
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	retries after a split; parts that move         split.go; pinned.go
 //	a request metric; the slow log                 metrics.go; slow.go
+//	what miructl top learns of a request           load.go
 //	a request's validation, routing key or name    shard/request/kinds.go
 //	default timeout, queue delay, slow threshold   router/config.go
 //	how many requests may be in flight             the same two files

@@ -57,6 +57,7 @@ type flight struct {
 	write    bool
 	stale    bool // any replica may answer
 	admitted bool
+	keys     int32 // as load.CountKeys counts them
 
 	attempts       int
 	backoffs       int

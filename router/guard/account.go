@@ -17,7 +17,7 @@ type account struct {
 	owner           string // for messages
 	requests, bytes *bucket
 	keys            *keyQuota
-	auditedAt       atomic.Int64 // Unix time of the last audit line
+	auditedAt       atomic.Int64 // Unix time of the last refusal; each second has one audit line
 }
 
 // accountsOf opens the accounts of a policy. Limits that have not changed keep their usage.

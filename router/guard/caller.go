@@ -27,6 +27,7 @@ type Caller struct {
 	listener string
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
+	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
 
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
@@ -131,6 +132,9 @@ func (c *Caller) current() *view {
 	defer c.mu.Unlock()
 	v = c.resolve()
 	c.view.Store(v)
+	if c.reportTo != nil && v.err == nil {
+		c.reportTo.Store(&v.name)
+	}
 	return v
 }
 

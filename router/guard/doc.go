@@ -18,6 +18,7 @@
 //	quotas of requests and bytes; of keys           rates.go; keys.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
+//	who may see which load and users                load.go
 //	a metric                                        guard.go
 //	which events are audited                        caller.go (refuse, Audit)
 //	an audit line, their rate; roles and grants     internal/access

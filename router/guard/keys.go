@@ -21,10 +21,10 @@ const (
 // keyQuota limits the keys in some spans. Stores do not know who wrote a key, and expire keys
 // by themselves, so the router counts by scanning.
 type keyQuota struct {
-	limit uint64
-	spans []Span
-	full  atomic.Bool // at the last count
-	due   time.Time   // of the next count; owned by CountKeys
+	limit   uint64
+	spans   []Span
+	counted atomic.Uint64 // at the last count, which stops at limit
+	due     time.Time     // of the next count; owned by CountKeys
 }
 
 // Counter counts the keys of a span, up to a limit.
@@ -78,13 +78,13 @@ func (q *keyQuota) recount(ctx context.Context, count Counter) error {
 			break
 		}
 	}
-	q.full.Store(room == 0)
+	q.counted.Store(q.limit - room)
 	return nil
 }
 
 func (k check) roomForKey(key []byte) *kvpb.ErrorDetail {
 	for _, a := range k.accounts {
-		if a.keys != nil && a.keys.full.Load() {
+		if a.keys != nil && a.keys.counted.Load() == a.keys.limit {
 			return k.overQuota(a, causeKeys, describeKey(key), kvpb.Detail(kvpb.Reason_REASON_QUOTA_EXCEEDED,
 				"%s has reached its quota of %d keys, and this write could add one: delete keys, or raise the quota", a.owner, a.keys.limit))
 		}

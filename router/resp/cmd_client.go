@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -66,6 +67,9 @@ func clientCommand() command {
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
 	list.tips = "nondeterministic_output"
 	list.complexity = "O(N) where N is the number of connections"
+	kill := sub("kill", -3, admin, "2.4.0", "Close connections to this router", nil)
+	kill.alone = runClientKill
+	kill.complexity = list.complexity
 	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
 	info.tips = "nondeterministic_output"
 	replies := sub("reply", 3, plain, "3.2.0", "Turn replies on or off", nil)
@@ -81,10 +85,12 @@ func clientCommand() command {
 			sub("setinfo", 4, plain, "7.2.0", "Set the client's library name or version", runClientSetInfo),
 			noEvict,
 			sub("no-touch", 3, plain, "7.2.0", "Accepted; keys have no access times", runOnOff),
-			list, info, replies,
+			list, kill, info, replies,
 			sub("help", 2, "loading stale", "5.0.0", "List the subcommands", help("CLIENT",
 				"GETNAME", "Get the name of this connection.", "ID", "Get the number of this connection.",
 				"INFO", "Describe this connection.", "LIST [TYPE <NORMAL | PUBSUB> | ID <id> [<id> ...]]", "List the connections to this router.",
+				"KILL <ip:port>", "Close the connection from this address.",
+				"KILL <option> <value> [...]", "Close those that match all options: ID, ADDR, LADDR, USER, TYPE, SKIPME.",
 				"NO-EVICT <ON | OFF>", "No effect.", "NO-TOUCH <ON | OFF>", "No effect.", "REPLY <ON | OFF | SKIP>", "Turn replies on or off.",
 				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.")),
 		},
@@ -310,15 +316,7 @@ func parseClientList(args [][]byte) (keep func(*conn) bool, errText string) {
 	case len(args) == 0:
 		return func(*conn) bool { return true }, ""
 	case len(args) == 2 && lower(args[0]) == "type":
-		switch lower(args[1]) {
-		case "normal":
-			return func(c *conn) bool { return !c.getInfo().subscribed() }, ""
-		case "pubsub":
-			return func(c *conn) bool { return c.getInfo().subscribed() }, ""
-		case "master", "replica", "slave":
-			return func(*conn) bool { return false }, ""
-		}
-		return nil, "ERR Unknown client type '" + shown(args[1], 128) + "'"
+		return parseClientType(args[1])
 	case len(args) > 1 && lower(args[0]) == "id":
 		wanted := map[int64]bool{}
 		for _, a := range args[1:] {
@@ -333,21 +331,36 @@ func parseClientList(args [][]byte) (keep func(*conn) bool, errText string) {
 	return nil, errSyntax
 }
 
+func parseClientType(name []byte) (matches func(*conn) bool, errText string) {
+	switch lower(name) {
+	case "normal":
+		return func(c *conn) bool { return !c.getInfo().subscribed() }, ""
+	case "pubsub":
+		return func(c *conn) bool { return c.getInfo().subscribed() }, ""
+	case "master", "replica", "slave":
+		return func(*conn) bool { return false }, ""
+	}
+	return nil, "ERR Unknown client type '" + shown(name, 128) + "'"
+}
+
 // describe writes a line of CLIENT LIST. Libraries expect every field of Redis 7.0, so those
 // about its buffers are there as 0.
 func (c *conn) describe() string {
 	now, a := time.Now(), c.getInfo()
-	cmd, flags := "NULL", "N"
+	cmd, flags, queued := "NULL", "", c.queued.Load()
 	if a.subscribed() {
-		flags = "P"
+		flags += "P"
+	}
+	if queued >= 0 {
+		flags += "x"
 	}
 	if last := c.last.Load(); last != nil {
 		cmd = last.name
 	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=-1 "+
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=-1 lib-name=%s lib-ver=%s resp=%d",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
-		flags, a.channels, a.patterns, a.shardChannels, cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
+		cmp.Or(flags, "N"), a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
 }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

@@ -27,6 +27,7 @@ func (f family) publish(c *conn, w *writer, args [][]byte) {
 	// Without copies a small queued message would keep a whole arena of the reader.
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(args[1]), Payload: bytes.Clone(args[2])}
 	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
+	c.sampleMessage(args)
 	if w == &c.writer {
 		p.at = len(w.buf)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 )
 
 // conn is one client connection, served by one goroutine.
@@ -78,7 +79,9 @@ type conn struct {
 	stalled      chan struct{} // signaled when read-ahead has ended
 	onClose      func()        // cancels clientCtx
 
-	// Read by other connections for CLIENT LIST.
+	// Used by other connections for CLIENT LIST and CLIENT KILL.
+	killed     atomic.Bool
+	queued     atomic.Int64 // commands since MULTI; -1 outside a transaction
 	active     atomic.Int64 // when the last command came, unix ms
 	last       atomic.Pointer[command]
 	mu         sync.Mutex
@@ -110,6 +113,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
 	c.active.Store(c.created.UnixMilli())
+	c.queued.Store(-1)
+	load.AttachSession(nc.LocalAddr(), c)
 	return c
 }
 
@@ -132,6 +137,7 @@ func (c *conn) serve() {
 // runOnce executes the buffered commands and reads more.
 func (c *conn) runOnce() bool {
 	protocolErr := c.drain()
+	c.recordTransaction()
 	c.executeBatch()
 	if protocolErr != nil {
 		c.writer.fail(protocolErr.Error())
@@ -194,7 +200,7 @@ func (c *conn) read() bool {
 
 // drain dispatches every complete command.
 func (c *conn) drain() error {
-	for !c.quit && c.err == nil {
+	for !c.quit && c.err == nil && !c.killed.Load() {
 		c.limitCommands()
 		q, ok, err := c.reader.next()
 		if err != nil || !ok {
@@ -311,6 +317,17 @@ func (c *conn) recordCommand(cmd *command) {
 	c.last.Store(cmd)
 	c.active.Store(time.Now().UnixMilli())
 	c.server.stats.commands.Add(1)
+}
+
+// recordTransaction updates the length of the transaction for CLIENT LIST.
+func (c *conn) recordTransaction() {
+	queued := int64(-1)
+	if c.tx.open {
+		queued = int64(len(c.tx.queue))
+	}
+	if c.queued.Load() != queued {
+		c.queued.Store(queued)
+	}
 }
 
 // flush sends the buffered replies. A client that does not read them blocks only itself, until

@@ -59,6 +59,7 @@ var largestForms = map[string]string{
 	"... time":               "command|info command|docs",
 	"mget ... #":             "command|getkeys",
 	"id ... #":               "client|list",
+	"id 9 ... addr #":        "client|kill",
 	"ann ... ~#":             "acl|setuser",
 	"return(ARGV) 1 a ... #": "eval eval_ro",
 	"SHA 1 a ... #":          "evalsha evalsha_ro",

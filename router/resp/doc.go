@@ -35,5 +35,6 @@
 //	Lua itself, a script's time limit           package script
 //	how messages reach a subscriber; its queue  conn_push.go; router/pubsub/subscriber.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
+//	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
 //	the threshold and length of SLOWLOG         cmd_slowlog.go (the router's own log: router/dispatch)
 package resp

@@ -125,6 +125,9 @@ func (j *job) execute(s *step) (size int, err error) {
 		if err != nil {
 			return 0, err
 		}
+		if req.known == nil {
+			j.conn.sampleInJob(&req, response)
+		}
 		size += response.SizeVT()
 		if size > maxJobReplyBytes {
 			return 0, errJobReplyTooLarge

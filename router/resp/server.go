@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/script"
@@ -34,6 +36,10 @@ type Config struct {
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// Mesh carries published messages and scripts; its hub comes from NewHub. Nil: they stay on this server.
 	Mesh *pubsub.Mesh
+	// Recorder samples scripts and published messages, and ShardOf finds the shards of their keys.
+	// Without them these are not reported.
+	Recorder *load.Recorder
+	ShardOf  func(key []byte) ident.ShardID
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int
@@ -75,6 +81,12 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Mesh == nil {
 		c.Mesh = pubsub.NewMesh(NewHub(c.MaxHeldBytes), pubsub.Config{})
+	}
+	if c.Recorder == nil {
+		c.Recorder = load.NewRecorder(time.Now())
+	}
+	if c.ShardOf == nil {
+		c.ShardOf = func([]byte) ident.ShardID { return 0 }
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -291,13 +303,15 @@ func (s *Server) Clients() int {
 	return len(s.conns)
 }
 
-// list returns all connections in the order in which they came.
+// list returns the connections that were not killed, in the order in which they came.
 func (s *Server) list() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := make([]*conn, 0, len(s.conns))
 	for _, c := range s.conns {
-		all = append(all, c)
+		if !c.killed.Load() {
+			all = append(all, c)
+		}
 	}
 	slices.SortFunc(all, func(a, b *conn) int { return int(a.id - b.id) })
 	return all

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 )
 
 // authenticated adds the caller to the context of a route's requests. It refuses an unknown
@@ -16,6 +17,7 @@ func (h *handler) authenticated(route route) route {
 	action := route.method + " " + route.pattern // the path may hold a value
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		caller := h.config.Guard.NewCaller("http", remoteAddr{r})
+		load.AttachCaller(r.Context().Value(http.LocalAddrContextKey), caller)
 		caller.Present(r.TLS, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
 			refuse(w, d)

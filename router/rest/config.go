@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 )
 
 // KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
@@ -34,6 +35,8 @@ type Config struct {
 	KV KV
 	// Guard identifies callers. Nil: there are no users.
 	Guard *guard.Guard
+	// Connections lists the connections for operators. It may be nil.
+	Connections *load.Connections
 	// TLS secures connections; nil: they are not encrypted.
 	TLS *tls.Config
 	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may

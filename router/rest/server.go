@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/router/load"
 )
 
 // Server serves the HTTP API on one address.
@@ -29,7 +30,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(l, c.MaxClients)
+	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.MaxClients)
 	h.meter.watch(c.Metrics, limited)
 	return &Server{
 		listener: limited,

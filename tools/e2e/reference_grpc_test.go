@@ -22,11 +22,13 @@ const grpcIntroduction = `Applications call [KV](#kv) on a router; [Clients](../
 |---|---|---|
 | without a prefix | ` + "`miruvor.kv.v1`" + ` | [kv.proto](../../proto/kvpb/kv.proto) |
 | ` + "`pd.` | `miruvor.pd.v1`" + ` | [pd.proto](../../proto/pdpb/pd.proto), [admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) |
+| ` + "`load.` | `miruvor.load.v1`" + ` | [load.proto](../../proto/loadpb/load.proto) |
 | ` + "`meta.` | `miruvor.meta.v1`" + ` | [meta.proto](../../proto/metapb/meta.proto) |`
 
 var (
 	publicServices = []protoreflect.FullName{
 		"miruvor.kv.v1.KV", "miruvor.pd.v1.Discovery", "miruvor.pd.v1.PD", "miruvor.pd.v1.Placement", "miruvor.pd.v1.Access",
+		"miruvor.load.v1.Load",
 	}
 	internalCalls = []string{"pd.PD.Register", "pd.PD.Heartbeat", "pd.PD.WatchRoutes", "pd.PD.AttachRouter"}
 )

@@ -19,6 +19,7 @@
 //	the tables of `shard ls` and `shard get`         shard_view.go; their flags, and `shard key`: shard.go
 //	moves of a shard, the tables of `rebalance`      shard_admin.go
 //	the tables of hot shards and stores              hot.go
+//	how `top` and `client` choose a router           top_routers.go
 //	the screen of `watch`; its keys and polling      watch_render.go; watch.go
 //	the rows of settings fixed at creation           settled.go
 //	`kv get`, `del`; `put`, `cas`; `load`, `verify`  kv.go; kv_put.go; kv_bulk.go

@@ -1,0 +1,32 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// sample counts a finished flight that the recorder has picked.
+func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
+	q := load.Request{Request: f.req, Response: r}
+	if f.route != nil {
+		q.Shard = f.route.Shard
+	}
+	f.dispatcher.recorder.Add(pick, f.caller, q)
+}
+
+// keepSlow hands a line of the slow log to the recorder. It leaves out the text of an error, which
+// may quote keys.
+func (f *flight) keepSlow(outcome string, s stages) {
+	slow := &loadpb.SlowRequest{
+		AtMs: time.Now().UnixMilli(), Call: f.name, Outcome: outcome, Attempts: uint32(f.attempts), Store: uint64(f.store),
+		TookUs: s.total.Microseconds(), RouterUs: s.router.Microseconds(), WireUs: s.wire.Microseconds(), StoreUs: s.store.Microseconds(),
+	}
+	if f.route != nil {
+		slow.Shard = uint64(f.route.Shard)
+	}
+	f.dispatcher.recorder.AddSlow(f.caller, request.Key(f.req), slow)
+}

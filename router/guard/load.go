@@ -1,0 +1,141 @@
+package guard
+
+import (
+	"cmp"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Viewer is what a caller may see of the load that clients cause.
+type Viewer struct {
+	user *access.User // nil in an open cluster
+}
+
+// View returns the caller's rights at this moment, or refuses a caller that may do nothing.
+func (c *Caller) View(action string) (Viewer, *kvpb.ErrorDetail) {
+	v := c.current()
+	if v.err != nil {
+		return Viewer{}, c.refuseCaller(v, action, "")
+	}
+	return Viewer{v.user}, nil
+}
+
+// SeesCluster reports whether the viewer may see the traffic of shards, routers and all clients.
+func (v Viewer) SeesCluster() bool { return v.user == nil || v.user.Monitors() }
+
+// SeesAllUsers reports whether the viewer may see the names and addresses of other users.
+func (v Viewer) SeesAllUsers() bool { return v.user == nil || v.user.Administers() }
+
+// SeesUser reports whether the viewer may see a user's name, addresses and quota.
+func (v Viewer) SeesUser(name string) bool { return v.SeesAllUsers() || v.user.Name() == name }
+
+// SeesRequestsOf reports whether the viewer may see a user's requests, perhaps without the name.
+func (v Viewer) SeesRequestsOf(name string) bool { return v.SeesCluster() || v.SeesUser(name) }
+
+// SeesKey reports whether the viewer may see the name of a key, or of every key with a prefix.
+func (v Viewer) SeesKey(key []byte, isPrefix bool) bool {
+	switch {
+	case v.user == nil:
+		return true
+	case isPrefix:
+		return v.user.Prefix(access.Read, key)
+	}
+	return v.user.Key(access.Read, key)
+}
+
+// User returns the user that the last check authenticated. There is none for the router's own
+// requests. It does not block.
+func (c *Caller) User() (name string, authenticated bool) {
+	v := c.view.Load()
+	if c.guard == nil || v == nil || v.err != nil {
+		return "", false
+	}
+	return cmp.Or(v.name, access.DefaultUser), true
+}
+
+// Remote returns the client's address, or "" for the router's own requests.
+func (c *Caller) Remote() string {
+	if c.remote == nil {
+		return ""
+	}
+	return c.remote.String()
+}
+
+// ReportUserTo makes the caller store its user's name whenever it authenticates. The name is empty
+// in an open cluster. It must precede the first check.
+func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
+
+// Credentials returns what identifies the caller to another router: an Authorization header, else
+// the user of its certificate, else nothing.
+func (c *Caller) Credentials() (header, certificateUser string) {
+	v := c.current()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.credentials != nil:
+		return c.credentials.Header(), ""
+	case c.certificate != nil && v.err == nil:
+		return "", v.name
+	}
+	return "", ""
+}
+
+// OnBehalfOf returns the client of a router whose call c is. It has the call's Authorization
+// header, and a certificate only if certificateUser is not empty. The router must be trusted to
+// have verified that certificate.
+func (c *Caller) OnBehalfOf(certificateUser string) *Caller {
+	if c.guard == nil {
+		return c
+	}
+	client := c.guard.NewCaller(c.listener, c.remote)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	client.credentials = c.credentials
+	if certificateUser != "" {
+		client.certificate = &x509.Certificate{Subject: pkix.Name{CommonName: certificateUser}}
+	}
+	return client
+}
+
+// AuditAlways records an action that affects other clients. Unlike Audit it does so in an open
+// cluster too.
+func (c *Caller) AuditAlways(action, target string) {
+	if c.guard != nil {
+		c.record(c.current(), access.Event{Action: action, Target: target, Outcome: access.Done})
+	}
+}
+
+// throttledFor is how long an account counts as throttled after a refusal.
+const throttledFor = 10 * time.Second
+
+// QuotaUsage is the state of a quota at this router. A limit of zero is not set.
+type QuotaUsage struct {
+	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys uint64
+	// Keys is the last count, which stops at MaxKeys.
+	Keys      uint64
+	Throttled bool
+}
+
+// QuotaUsage returns the quotas in force by user. The cluster's has the empty name.
+func (g *Guard) QuotaUsage() map[string]QuotaUsage {
+	usage := map[string]QuotaUsage{}
+	for name, a := range g.state.Load().accounts {
+		u := QuotaUsage{Throttled: g.now().Sub(time.Unix(a.auditedAt.Load(), 0)) < throttledFor}
+		if a.requests != nil {
+			u.MaxRequestsPerSecond = a.requests.perSecond
+		}
+		if a.bytes != nil {
+			u.MaxBytesPerSecond = a.bytes.perSecond
+		}
+		if a.keys != nil {
+			u.MaxKeys, u.Keys = a.keys.limit, a.keys.counted.Load()
+		}
+		usage[name] = u
+	}
+	return usage
+}

@@ -1,0 +1,27 @@
+package router
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/router/load"
+)
+
+// openLoad creates what records and reports who causes load. The listeners feed it.
+func (r *Router) openLoad(*prometheus.Registry) error {
+	creds, err := r.config.TLS.Client()
+	if err != nil {
+		return err
+	}
+	r.recorder = load.NewRecorder(time.Now())
+	r.load = load.NewService(load.Config{
+		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, Routes: r.cache, Now: time.Now,
+		Dial: func(addr string) (*grpc.ClientConn, error) {
+			return grpc.NewClient("passthrough:///"+addr, callstream.DialOptions(creds)...)
+		},
+	})
+	return nil
+}

@@ -1,0 +1,75 @@
+package load
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+// maxFilterBytes has room for the longest client name.
+const maxFilterBytes = 2 << 10
+
+// filter is a valid ClientFilter. The router is not compared here: only that router is asked.
+type filter struct {
+	*loadpb.ClientFilter
+
+	ip   netip.Addr
+	port uint16 // zero for any
+}
+
+func parseFilter(given *loadpb.ClientFilter) (filter, error) {
+	f := filter{ClientFilter: given}
+	if given.SizeVT() > maxFilterBytes {
+		return f, invalid("the filter has more than %d bytes: no connection has such names", maxFilterBytes)
+	}
+	if !slices.Contains([]string{"", GRPC, Redis, HTTP}, f.GetProtocol()) {
+		return f, invalid("there is no protocol %.64q: choose grpc, redis or http", f.GetProtocol())
+	}
+	if f.GetAddr() == "" {
+		return f, nil
+	}
+	if a, err := netip.ParseAddrPort(f.Addr); err == nil && a.Port() != 0 {
+		f.ip, f.port = a.Addr().Unmap(), a.Port()
+		return f, nil
+	}
+	ip, err := netip.ParseAddr(f.Addr)
+	if err != nil {
+		return f, invalid("%.64q is not a client's address: give an IP address, such as 10.0.0.7 or 10.0.0.7:51234", f.Addr)
+	}
+	f.ip = ip.Unmap()
+	return f, nil
+}
+
+func (f filter) matches(c *loadpb.Client) bool {
+	allows := func(want, got string) bool { return want == "" || want == got }
+	return allows(f.GetProtocol(), c.Protocol) && allows(f.GetUser(), c.User) && allows(f.GetName(), c.Name) && f.matchesAddr(c.Addr)
+}
+
+func (f filter) matchesAddr(addr string) bool {
+	if !f.ip.IsValid() {
+		return true
+	}
+	a, err := netip.ParseAddrPort(addr)
+	return err == nil && a.Addr().Unmap() == f.ip && (f.port == 0 || a.Port() == f.port)
+}
+
+// describe returns the fields that are set, for the audit log.
+func (f filter) describe() string {
+	var fields []string
+	for _, field := range [][2]string{
+		{"router", f.GetRouter()}, {"protocol", f.GetProtocol()}, {"addr", f.GetAddr()}, {"user", f.GetUser()}, {"name", f.GetName()},
+	} {
+		if name, value := field[0], field[1]; value != "" {
+			fields = append(fields, fmt.Sprintf("%s %q", name, value))
+		}
+	}
+	return strings.Join(fields, ", ")
+}
+
+func invalid(format string, args ...any) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, format, args...)
+}

@@ -1,0 +1,103 @@
+package load
+
+import (
+	"bytes"
+	"hash/crc32"
+	"hash/maphash"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+const (
+	// maxKeys bounds a keyTable, to about 300 KiB.
+	maxKeys = 1024
+	// maxKeyBytes is how much of a key is kept.
+	maxKeyBytes = 128
+)
+
+// keyName is the beginning of a key, and enough to tell it from others. It is comparable.
+type keyName struct {
+	prefix   [maxKeyBytes]byte
+	length   uint32
+	checksum uint32
+}
+
+func nameOf(key []byte) keyName {
+	n := keyName{length: uint32(len(key)), checksum: crc32.ChecksumIEEE(key)}
+	copy(n.prefix[:], key)
+	return n
+}
+
+func (n *keyName) kept() []byte { return n.prefix[:min(n.length, maxKeyBytes)] }
+
+func (n *keyName) isCut() bool { return n.length > maxKeyBytes }
+
+func (n *keyName) proto() *loadpb.Key {
+	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum}
+}
+
+// keyID separates the users of a key, because a caller may be allowed to see only its own requests.
+type keyID struct {
+	name keyName
+	user string
+}
+
+type keyEntry struct {
+	keyID
+	counts
+	shard   ident.ShardID // at the last sample
+	samples uint64
+	hash    uint64
+}
+
+// keyTable counts the most frequent keys. When it is full it drops its colder half, so a key that
+// gets a few of every 512 samples stays, however many other keys pass through.
+type keyTable struct {
+	entries []keyEntry
+	// index finds an entry by the hash of its keyID. A map would allocate for a key of that size.
+	index map[uint64]int
+	seed  maphash.Seed
+}
+
+func newKeyTable() keyTable { return keyTable{index: map[uint64]int{}, seed: maphash.MakeSeed()} }
+
+func (t *keyTable) add(key []byte, user string, shard ident.ShardID, c counts) {
+	id := keyID{nameOf(key), user}
+	hash := maphash.Comparable(t.seed, id)
+	i, found := t.index[hash]
+	if !found {
+		if len(t.entries) == maxKeys {
+			t.evictColderHalf()
+		}
+		i = len(t.entries)
+		t.entries = append(t.entries, keyEntry{keyID: id, hash: hash})
+		t.index[hash] = i
+	}
+	e := &t.entries[i]
+	e.counts = e.counts.plus(c)
+	e.shard = shard
+	e.samples++
+}
+
+// evictColderHalf compares samples, not estimates. A single sample of a burst may stand for more
+// requests than a hot key had before it.
+func (t *keyTable) evictColderHalf() {
+	var samples [maxKeys]uint64
+	for i := range t.entries {
+		samples[i] = t.entries[i].samples
+	}
+	slices.Sort(samples[:])
+	median := samples[maxKeys/2]
+	t.entries = slices.DeleteFunc(t.entries, func(e keyEntry) bool { return e.samples <= median })
+	clear(t.index)
+	for i := range t.entries {
+		t.index[t.entries[i].hash] = i
+	}
+}
+
+func (t *keyTable) reset() {
+	t.entries = t.entries[:0]
+	clear(t.index)
+}

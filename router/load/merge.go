@@ -1,0 +1,117 @@
+package load
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+// maxKeyUsers is how many users are named for a key.
+const maxKeyUsers = 3
+
+// mergeLoad adds up the responses of routers, and sorts and cuts the lists. It reuses their parts.
+// The first response is this router's, which decides the scope.
+func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadResponse {
+	all := parts[0]
+	for _, p := range parts[1:] {
+		if all.Cluster != nil && p.Cluster != nil {
+			addUsage(all.Cluster, p.Cluster)
+		}
+		all.Routers = append(all.Routers, p.Routers...)
+		all.Shards = append(all.Shards, p.Shards...)
+		all.Keys = append(all.Keys, p.Keys...)
+		all.Users = append(all.Users, p.Users...)
+		all.SlowRequests = append(all.SlowRequests, p.SlowRequests...)
+	}
+	all.Routers = busiest(all.Routers, len(all.Routers))
+	all.Shards = busiest(combine(all.Shards, compareShards, addShard), limit)
+	all.Users = busiest(combine(all.Users, compareUsers, addUsage), limit)
+	all.Keys = busiest(combine(all.Keys, compareKeys, addKey), limit)
+	for _, k := range all.Keys {
+		k.Users = mainUsers(k.Users)
+	}
+	all.SlowRequests = top(all.SlowRequests, limit, (*loadpb.SlowRequest).GetAtMs)
+	return all
+}
+
+// combine sorts the rows, and adds those that compare as equal to the first of them.
+func combine[T any](rows []T, compare func(a, b T) int, add func(to, from T)) (combined []T) {
+	slices.SortStableFunc(rows, compare)
+	for _, row := range rows {
+		if last := len(combined) - 1; last >= 0 && compare(combined[last], row) == 0 {
+			add(combined[last], row)
+		} else {
+			combined = append(combined, row)
+		}
+	}
+	return combined
+}
+
+// top returns the rows with the highest scores. Equal ones keep their order.
+func top[T any, S cmp.Ordered](rows []T, limit int, score func(T) S) []T {
+	slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(score(b), score(a)) })
+	return rows[:min(limit, len(rows))]
+}
+
+func busiest[T interface{ GetTraffic() *loadpb.Traffic }](rows []T, limit int) []T {
+	return top(rows, limit, func(row T) float64 {
+		return row.GetTraffic().GetReadsPerSecond() + row.GetTraffic().GetWritesPerSecond()
+	})
+}
+
+func mainUsers(users []*loadpb.KeyUser) []*loadpb.KeyUser {
+	users = combine(users,
+		func(a, b *loadpb.KeyUser) int { return cmp.Compare(a.User, b.User) },
+		func(to, from *loadpb.KeyUser) { to.RequestsPerSecond += from.RequestsPerSecond })
+	return top(users, maxKeyUsers, (*loadpb.KeyUser).GetRequestsPerSecond)
+}
+
+func compareShards(a, b *loadpb.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) }
+
+func compareUsers(a, b *loadpb.Usage) int { return cmp.Compare(a.User, b.User) }
+
+func compareKeys(a, b *loadpb.KeyLoad) int {
+	return cmp.Or(
+		bytes.Compare(a.Key.GetPrefix(), b.Key.GetPrefix()),
+		cmp.Compare(a.Key.GetLength(), b.Key.GetLength()),
+		cmp.Compare(a.Key.GetChecksum(), b.Key.GetChecksum()),
+	)
+}
+
+func addShard(to, from *loadpb.ShardLoad) {
+	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
+	to.LeaderStore = cmp.Or(to.LeaderStore, from.LeaderStore)
+}
+
+func addKey(to, from *loadpb.KeyLoad) {
+	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
+	to.Users = append(to.Users, from.Users...)
+}
+
+// addUsage does not add up the keys, because each router counts all of them.
+func addUsage(to, from *loadpb.Usage) {
+	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
+	to.Keys = max(to.Keys, from.Keys)
+	to.Throttled = to.Throttled || from.Throttled
+}
+
+func sumTraffic(a, b *loadpb.Traffic) *loadpb.Traffic {
+	return &loadpb.Traffic{
+		ReadsPerSecond:  a.GetReadsPerSecond() + b.GetReadsPerSecond(),
+		WritesPerSecond: a.GetWritesPerSecond() + b.GetWritesPerSecond(),
+		BytesPerSecond:  a.GetBytesPerSecond() + b.GetBytesPerSecond(),
+	}
+}
+
+// mergeClients is mergeLoad for connections.
+func mergeClients(parts []*loadpb.ListClientsResponse, limit int) *loadpb.ListClientsResponse {
+	all := parts[0]
+	for _, p := range parts[1:] {
+		all.Clients = append(all.Clients, p.Clients...)
+		all.Total += p.Total
+	}
+	all.Clients = top(all.Clients, limit, func(c *loadpb.Client) uint64 { return c.ReceivedBytes + c.SentBytes })
+	return all
+}

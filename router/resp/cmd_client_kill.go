@@ -1,0 +1,162 @@
+package resp
+
+import (
+	"crypto/tls"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+// killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces
+// its earlier value. An unset one matches every connection.
+type killFilter struct {
+	id                    int64
+	addr, localAddr, user *string
+	ofType                func(*conn) bool
+	typeName              string
+	skipSelf              bool
+}
+
+func runClientKill(c *conn, w *writer, args [][]byte) {
+	oldForm := len(args) == 3
+	f, errText := killFilter{addr: filterArg(args[2])}, ""
+	if !oldForm {
+		f, errText = c.server.parseKillFilter(args[2:])
+	}
+	if errText != "" {
+		w.fail(errText)
+		return
+	}
+	killed := 0
+	for _, other := range c.server.list() {
+		if !f.matches(other) || other == c && f.skipSelf {
+			continue
+		}
+		if other == c {
+			c.quit = true // after the reply
+		} else {
+			other.Kill()
+		}
+		killed++
+	}
+	c.caller.AuditAlways("client|kill", fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection")))
+	switch {
+	case !oldForm:
+		w.int(int64(killed))
+	case killed == 0:
+		w.fail("ERR No such client")
+	default:
+		w.ok()
+	}
+}
+
+// filterArg cuts what is too long to be an address or a user's name.
+func filterArg(arg []byte) *string { return new(string(arg[:min(len(arg), maxNameBytes)])) }
+
+func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
+	f.skipSelf = true
+	for pair := range slices.Chunk(args, 2) {
+		if len(pair) < 2 {
+			return f, errSyntax
+		}
+		if errText := f.set(s, lower(pair[0]), pair[1]); errText != "" {
+			return f, errText
+		}
+	}
+	return f, ""
+}
+
+func (f *killFilter) set(s *Server, option string, value []byte) (errText string) {
+	switch option {
+	case "id":
+		id, ok := parseInt(value)
+		if !ok || id < 1 {
+			return "ERR client-id should be greater than 0"
+		}
+		f.id = id
+	case "type":
+		f.typeName = lower(value)
+		f.ofType, errText = parseClientType(value)
+	case "addr":
+		f.addr = filterArg(value)
+	case "laddr":
+		f.localAddr = filterArg(value)
+	case "user":
+		f.user = filterArg(value)
+		if !s.knowsUser(*f.user) {
+			return "ERR No such user '" + shown(value, 128) + "'"
+		}
+	case "skipme":
+		answer := lower(value)
+		if answer != "yes" && answer != "no" {
+			return errSyntax
+		}
+		f.skipSelf = answer == "yes"
+	default:
+		return errSyntax
+	}
+	return errText
+}
+
+// knowsUser includes a removed user that still has idle connections.
+func (s *Server) knowsUser(name string) bool {
+	if name == access.DefaultUser || s.config.Guard.Policy().User(name) != nil {
+		return true
+	}
+	return slices.ContainsFunc(s.list(), func(c *conn) bool { return c.caller.Name() == name })
+}
+
+func (f *killFilter) matches(c *conn) bool {
+	allows := func(want *string, got string) bool { return want == nil || *want == got }
+	return (f.id == 0 || f.id == c.id) && (f.ofType == nil || f.ofType(c)) &&
+		allows(f.addr, c.net.RemoteAddr().String()) && allows(f.localAddr, c.net.LocalAddr().String()) && allows(f.user, c.caller.Name())
+}
+
+// describe returns the options that are set, for the audit log.
+func (f *killFilter) describe() string {
+	var options []string
+	add := func(name string, value *string) {
+		if value != nil {
+			options = append(options, fmt.Sprintf("%s %q", name, *value))
+		}
+	}
+	if f.id != 0 {
+		options = append(options, "id "+itoa(f.id))
+	}
+	if f.ofType != nil {
+		add("type", &f.typeName)
+	}
+	add("addr", f.addr)
+	add("laddr", f.localAddr)
+	add("user", f.user)
+	if len(options) == 0 {
+		return "all"
+	}
+	return strings.Join(options, ", ")
+}
+
+// Kill implements load.Session. Requests that have started still finish, without a reply.
+func (c *conn) Kill() {
+	c.killed.Store(true)
+	socket := c.net
+	if secure, ok := socket.(*tls.Conn); ok {
+		socket = secure.NetConn() // closing TLS would wait for a client that does not read
+	}
+	_ = socket.Close() // it may have been closed already
+	c.onClose()
+}
+
+// Describe implements load.Session.
+func (c *conn) Describe(d *loadpb.Client) {
+	info := c.getInfo()
+	d.Id, d.Name = c.id, info.name
+	d.User, _ = c.caller.User()
+	d.Library = strings.TrimSpace(info.libName + " " + info.libVersion)
+	if last := c.last.Load(); last != nil {
+		d.LastCommand = last.name
+	}
+}

@@ -1,0 +1,25 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/load"
+)
+
+// The dispatcher samples the requests of all other commands. It cannot do so for a job, whose reads
+// and commit are shared with other jobs, or for a message, which reaches no store.
+
+// sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
+func (c *conn) sampleInJob(req *keyRequest, response *kvpb.Response) {
+	config := &c.server.config
+	if pick, ok := config.Recorder.Pick(load.CountKeys(req.request)); ok {
+		config.Recorder.Add(pick, c.caller, load.Request{Request: req.request, Response: response, Shard: config.ShardOf(req.key)})
+	}
+}
+
+// sampleMessage counts a published message as a write of its user.
+func (c *conn) sampleMessage(args [][]byte) {
+	recorder := c.server.config.Recorder
+	if pick, ok := recorder.Pick(1); ok {
+		recorder.Add(pick, c.caller, load.Request{MessageBytes: argBytes(args)})
+	}
+}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+func newClient(e *env) *cobra.Command {
+	return group("client", "List and close the connections of clients on all routers", newClientLs(e), newClientKill(e))
+}
+
+func addClientFilter(cmd *cobra.Command) *loadpb.ClientFilter {
+	f := &loadpb.ClientFilter{}
+	cmd.Flags().StringVar(&f.User, "of-user", "", "only connections of this `user`")
+	cmd.Flags().StringVar(&f.Addr, "from", "", "only connections from this IP `address`, with or without a port")
+	cmd.Flags().StringVar(&f.Name, "name", "", "only Redis connections with this `name`")
+	cmd.Flags().StringVar(&f.Protocol, "protocol", "", "only connections of this `protocol`: grpc, redis or http")
+	cmd.Flags().StringVar(&f.Router, "router", "", "only connections to the router with this `address`")
+	return f
+}
+
+// checkClientFilter refuses an empty value, as from an unset variable of a script. It would widen
+// the filter.
+func checkClientFilter(cmd *cobra.Command) error {
+	for _, name := range clientFilterFlags {
+		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
+			return misuse{fmt.Errorf("--%s is empty: give a value, or leave it out", name)}
+		}
+	}
+	return nil
+}
+
+var clientFilterFlags = []string{"of-user", "from", "name", "protocol", "router"}
+
+func newClientLs(e *env) *cobra.Command {
+	cmd := &cobra.Command{Use: "ls", Short: "List connections, those with the most bytes first", Args: cobra.NoArgs}
+	request := &loadpb.ListClientsRequest{Filter: addClientFilter(cmd)}
+	cmd.Flags().Uint32Var(&request.Limit, "limit", 100, "maximum `number` of connections to show, up to 5000")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := cmp.Or(checkClientFilter(cmd), checkLimit(request.Limit)); err != nil {
+			return err
+		}
+		return e.listClients(cmd, request)
+	}
+	return cmd
+}
+
+func (e *env) listClients(cmd *cobra.Command, request *loadpb.ListClientsRequest) error {
+	r, err := askRouter(cmd, e, func(ctx context.Context, c loadpb.LoadClient) (*loadpb.ListClientsResponse, error) {
+		return c.ListClients(ctx, request)
+	})
+	if err != nil {
+		return err
+	}
+	view := clientsView{viewEach(r.Clients, viewClient), r.Total, viewMissing(r.Coverage)}
+	return e.show(cmd, view, view.show)
+}
+
+func newClientKill(e *env) *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "kill", Short: "Close the connections that match all given filters", Args: cobra.NoArgs,
+		Long: "Close the connections that match all given filters. Their writes in flight may still take effect, and most\n" +
+			"clients connect again: to keep one out, disable its user or set a quota.\n" +
+			"Exit code 4: a router did not answer. Exit code 6: no connection matches.",
+	}
+	filter := addClientFilter(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list the connections")
+	cmd.MarkFlagsOneRequired(clientFilterFlags...)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkClientFilter(cmd); err != nil {
+			return err
+		}
+		if dryRun {
+			return e.listClients(cmd, &loadpb.ListClientsRequest{Filter: filter})
+		}
+		return e.killClients(cmd, filter)
+	}
+	return cmd
+}
+
+func (e *env) killClients(cmd *cobra.Command, filter *loadpb.ClientFilter) error {
+	r, err := askRouter(cmd, e, func(ctx context.Context, c loadpb.LoadClient) (*loadpb.KillClientsResponse, error) {
+		return c.KillClients(ctx, &loadpb.KillClientsRequest{Filter: filter})
+	})
+	if err != nil {
+		return err
+	}
+	view := killedView{r.Killed, viewMissing(r.Coverage)}
+	if err := e.show(cmd, view, func(out io.Writer) { fmt.Fprintln(out, "closed", plural.Of(r.Killed, "connection")) }); err != nil {
+		return err
+	}
+	switch {
+	case len(view.Missing) > 0:
+		return uncertain{fmt.Errorf("%s may still have such connections", plural.Of(len(view.Missing), "router"))}
+	case r.Killed == 0:
+		return negative{errors.New("no connection matches: see miructl client ls")}
+	}
+	return nil
+}
+
+type killedView struct {
+	Killed  uint32              `json:"killed"`
+	Missing []missingRouterView `json:"missing_routers"`
+}
+
+type clientsView struct {
+	Clients []clientView        `json:"clients"`
+	Total   uint32              `json:"total"`
+	Missing []missingRouterView `json:"missing_routers"`
+}
+
+type clientView struct {
+	Router      string `json:"router"`
+	Protocol    string `json:"protocol"`
+	Addr        string `json:"addr"`
+	User        string `json:"user,omitempty"`
+	AgeMs       int64  `json:"age_ms"`
+	IdleMs      int64  `json:"idle_ms"`
+	Received    uint64 `json:"received_bytes"`
+	Sent        uint64 `json:"sent_bytes"`
+	ID          int64  `json:"id,omitempty"`
+	Name        string `json:"name,omitempty"`
+	Library     string `json:"library,omitempty"`
+	LastCommand string `json:"last_command,omitempty"`
+}
+
+func viewClient(c *loadpb.Client) clientView {
+	return clientView{c.Router, c.Protocol, c.Addr, c.User, c.AgeMs, c.IdleMs, c.ReceivedBytes, c.SentBytes, c.Id, c.Name, c.Library, c.LastCommand}
+}
+
+func (v clientsView) show(out io.Writer) {
+	if v.Total == 0 {
+		fmt.Fprintln(out, "no connections")
+		return
+	}
+	seconds := func(ms int64) string { return (time.Duration(ms/1000) * time.Second).String() }
+	rows := viewEach(v.Clients, func(c clientView) table.Row {
+		return table.Row{
+			c.Router, c.Protocol, c.Addr, cmp.Or(c.User, "-"), seconds(c.AgeMs), seconds(c.IdleMs),
+			bytesText(c.Received), bytesText(c.Sent), cmp.Or(c.Name, "-"), cmp.Or(c.LastCommand, "-"),
+		}
+	})
+	grid(out, table.Row{"router", "protocol", "from", "user", "age", "idle", "received", "sent", "name", "last command"}, rows, "age", "idle", "received", "sent")
+	if more := int(v.Total) - len(v.Clients); more > 0 {
+		fmt.Fprintf(out, "and %d more: see miructl client ls --limit\n", more)
+	}
+}

@@ -1,0 +1,251 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/tools/miructl/kvtext"
+)
+
+func newTop(e *env) *cobra.Command {
+	var limit uint32
+	cmd := &cobra.Command{
+		Use: "top", Short: "Show who causes load: shards, keys, users and slow requests", Args: cobra.NoArgs,
+		Long: "Show the shards, keys and users with the most requests on all routers, and the newest slow requests.\n" +
+			"Rates are estimated from samples of the last 10 to 20 seconds.",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := checkLimit(limit); err != nil {
+				return err
+			}
+			r, err := askRouter(cmd, e, func(ctx context.Context, c loadpb.LoadClient) (*loadpb.GetLoadResponse, error) {
+				return c.GetLoad(ctx, &loadpb.GetLoadRequest{Limit: limit})
+			})
+			if err != nil {
+				return err
+			}
+			view := viewTop(r)
+			return e.show(cmd, view, view.show)
+		},
+	}
+	cmd.Flags().Uint32Var(&limit, "limit", 10, "maximum `number` of rows in each table, up to 256")
+	return cmd
+}
+
+type topView struct {
+	Cluster *usageView          `json:"cluster,omitempty"`
+	Routers []routerLoadView    `json:"routers"`
+	Missing []missingRouterView `json:"missing_routers"`
+	Shards  []shardLoadView     `json:"shards"`
+	Keys    []keyLoadView       `json:"keys"`
+	Users   []usageView         `json:"users"`
+	Slow    []slowRequestView   `json:"slow_requests"`
+	// LeftOut says what the caller has no permission to see.
+	LeftOut []string `json:"left_out"`
+}
+
+type ratesView struct {
+	Reads  float64 `json:"reads_per_second"`
+	Writes float64 `json:"writes_per_second"`
+	Bytes  float64 `json:"bytes_per_second"`
+}
+
+type routerLoadView struct {
+	Addr string `json:"addr"`
+	ratesView
+	Connections    uint32 `json:"connections"`
+	SampleInterval uint32 `json:"sample_interval"`
+}
+
+type shardLoadView struct {
+	ID     uint64 `json:"id"`
+	Leader uint64 `json:"leader_store,omitempty"`
+	ratesView
+}
+
+// keyNameView is in the text form of kvtext.
+type keyNameView struct {
+	Key string `json:"key,omitempty"`
+	Cut bool   `json:"key_cut,omitempty"`
+}
+
+type keyLoadView struct {
+	keyNameView
+	Shard uint64 `json:"shard"`
+	ratesView
+	Users []string `json:"users"`
+}
+
+type usageView struct {
+	User string `json:"user,omitempty"`
+	ratesView
+	QuotaRequests uint64 `json:"quota_requests_per_second"`
+	QuotaBytes    uint64 `json:"quota_bytes_per_second"`
+	QuotaKeys     uint64 `json:"quota_keys"`
+	Keys          uint64 `json:"keys"`
+	Throttled     bool   `json:"throttled"`
+}
+
+type slowRequestView struct {
+	At     time.Time `json:"at"`
+	Router string    `json:"router"`
+	Call   string    `json:"call"`
+	keyNameView
+	User     string `json:"user,omitempty"`
+	Client   string `json:"client_addr,omitempty"`
+	Shard    uint64 `json:"shard,omitempty"`
+	Store    uint64 `json:"store,omitempty"`
+	Outcome  string `json:"outcome"`
+	Attempts uint32 `json:"attempts"`
+	TookUs   int64  `json:"took_us"`
+	RouterUs int64  `json:"router_us"`
+	WireUs   int64  `json:"wire_us"`
+	StoreUs  int64  `json:"store_us"`
+}
+
+func viewTop(r *loadpb.GetLoadResponse) topView {
+	v := topView{
+		Missing: viewMissing(r.Coverage), LeftOut: viewScope(r.Scope), Users: viewEach(r.Users, viewUsage),
+		Routers: viewEach(r.Routers, func(l *loadpb.RouterLoad) routerLoadView {
+			return routerLoadView{l.Addr, viewRates(l.Traffic), l.Connections, l.SampleInterval}
+		}),
+		Shards: viewEach(r.Shards, func(l *loadpb.ShardLoad) shardLoadView {
+			return shardLoadView{l.Shard, l.LeaderStore, viewRates(l.Traffic)}
+		}),
+		Keys: viewEach(r.Keys, func(l *loadpb.KeyLoad) keyLoadView {
+			return keyLoadView{viewKeyName(l.Key), l.Shard, viewRates(l.Traffic), viewEach(l.Users, (*loadpb.KeyUser).GetUser)}
+		}),
+		Slow: viewEach(r.SlowRequests, func(s *loadpb.SlowRequest) slowRequestView {
+			return slowRequestView{
+				At: time.UnixMilli(s.AtMs).UTC(), Router: s.Router, Call: s.Call, keyNameView: viewKeyName(s.Key), User: s.User, Client: s.ClientAddr,
+				Shard: s.Shard, Store: s.Store, Outcome: s.Outcome, Attempts: s.Attempts,
+				TookUs: s.TookUs, RouterUs: s.RouterUs, WireUs: s.WireUs, StoreUs: s.StoreUs,
+			}
+		}),
+	}
+	if r.Cluster != nil {
+		v.Cluster = new(viewUsage(r.Cluster))
+	}
+	return v
+}
+
+// viewEach never returns nil, which JSON would show as null.
+func viewEach[T, V any](rows []T, view func(T) V) []V {
+	views := make([]V, len(rows))
+	for i, row := range rows {
+		views[i] = view(row)
+	}
+	return views
+}
+
+func viewScope(s *loadpb.Scope) []string {
+	leftOut := []string{}
+	switch {
+	case !s.GetCluster():
+		leftOut = append(leftOut, "the requests of other users")
+	case !s.AllUsers:
+		leftOut = append(leftOut, "the names of other users")
+	}
+	if !s.GetAllKeys() {
+		leftOut = append(leftOut, "keys that you may not read")
+	}
+	return leftOut
+}
+
+func viewRates(t *loadpb.Traffic) ratesView {
+	return ratesView{t.GetReadsPerSecond(), t.GetWritesPerSecond(), t.GetBytesPerSecond()}
+}
+
+func viewKeyName(k *loadpb.Key) keyNameView {
+	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix())}
+}
+
+func viewUsage(u *loadpb.Usage) usageView {
+	return usageView{u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond, u.QuotaKeys, u.Keys, u.Throttled}
+}
+
+// show leaves out the tables without rows.
+func (v topView) show(out io.Writer) {
+	separator := ""
+	section := func(header table.Row, rows []table.Row) {
+		if len(rows) > 0 {
+			fmt.Fprint(out, separator)
+			grid(out, header, rows, "connections", "shard", "reads/s", "writes/s", "bytes/s", "took", "in router", "on wire", "in store")
+			separator = "\n"
+		}
+	}
+	section(table.Row{"router", "reads/s", "writes/s", "bytes/s", "connections"}, viewEach(v.Routers, func(r routerLoadView) table.Row {
+		return append(r.after(r.Addr), r.Connections)
+	}))
+	section(table.Row{"shard", "leader", "reads/s", "writes/s", "bytes/s"}, viewEach(v.Shards, func(s shardLoadView) table.Row {
+		if s.Leader == 0 {
+			return s.after(s.ID, "-")
+		}
+		return s.after(s.ID, fmt.Sprintf("store %d", s.Leader))
+	}))
+	section(table.Row{"key", "shard", "reads/s", "writes/s", "bytes/s", "users"}, viewEach(v.Keys, func(k keyLoadView) table.Row {
+		return append(k.after(k.text(), k.Shard), cmp.Or(strings.Join(k.Users, ", "), "-"))
+	}))
+	users := viewEach(v.Users, usageView.row)
+	if v.Cluster != nil {
+		users = append(users, v.Cluster.row())
+	}
+	section(table.Row{"user", "reads/s", "writes/s", "bytes/s", "quota used"}, users)
+	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store"}, viewEach(v.Slow, slowRequestView.row))
+	if separator == "" {
+		fmt.Fprintln(out, "no recent requests")
+	}
+	if len(v.LeftOut) > 0 {
+		fmt.Fprintf(out, "\nYour permissions leave out %s.\n", strings.Join(v.LeftOut, ", and "))
+	}
+}
+
+// after returns a row that has the rates after some cells.
+func (r ratesView) after(cells ...any) table.Row {
+	return append(cells, fineRate(r.Reads), fineRate(r.Writes), bytesText(uint64(r.Bytes)))
+}
+
+// fineRate does not round a rare request to nothing.
+func fineRate(perSecond float64) string {
+	if perSecond > 0 && perSecond < 10 {
+		return fmt.Sprintf("%.1f", max(0.1, perSecond))
+	}
+	return rate(perSecond)
+}
+
+func (k keyNameView) text() string {
+	if k.Cut {
+		return k.Key + "..."
+	}
+	return cmp.Or(k.Key, "-")
+}
+
+func (u usageView) row() table.Row {
+	var used []string
+	add := func(amount float64, limit uint64, text string) {
+		if limit > 0 {
+			used = append(used, fmt.Sprintf("%.0f%% of %s", 100*amount/float64(limit), text))
+		}
+	}
+	add(u.Reads+u.Writes, u.QuotaRequests, fmt.Sprint(u.QuotaRequests, " requests/s"))
+	add(u.Bytes, u.QuotaBytes, bytesText(u.QuotaBytes)+"/s")
+	add(float64(u.Keys), u.QuotaKeys, fmt.Sprint(u.QuotaKeys, " keys"))
+	if u.Throttled {
+		used = append(used, "throttled")
+	}
+	return append(u.after(cmp.Or(u.User, "(cluster)")), cmp.Or(strings.Join(used, ", "), "no quota"))
+}
+
+func (s slowRequestView) row() table.Row {
+	ms := func(us int64) string { return fmt.Sprint(us/1000, " ms") }
+	return table.Row{
+		s.At.Format(time.DateTime), s.Call, s.text(), cmp.Or(s.User, "-"), s.Shard, s.Outcome, ms(s.TookUs), ms(s.RouterUs), ms(s.WireUs), ms(s.StoreUs),
+	}
+}

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+)
+
+// askRouter makes a call at the first router that can answer it, which asks the others. It warns of
+// each router that is missing from the response.
+func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Command, e *env,
+	call func(context.Context, loadpb.LoadClient) (Resp, error),
+) (response Resp, err error) {
+	user, err := e.credentials()
+	if err != nil {
+		return response, err
+	}
+	credentials, err := e.tls.Client()
+	if err != nil {
+		return response, err
+	}
+	routers, err := e.findRouters(cmd.Context())
+	if err != nil {
+		return response, err
+	}
+	options := append(callstream.DialOptions(credentials), dial.Authorization(user.User, user.Secret, ""))
+	try := func(addr string) error {
+		conn, err := grpc.NewClient("dns:///"+addr, options...)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		ctx, cancel := context.WithTimeout(cmd.Context(), e.timeout)
+		defer cancel()
+		response, err = call(ctx, loadpb.NewLoadClient(conn))
+		return err
+	}
+	var causes []string
+	for _, addr := range routers {
+		err := try(addr)
+		if err == nil {
+			for _, m := range response.GetCoverage().GetMissing() {
+				warnf(cmd, "router %s is not included: %s", m.Addr, m.Why)
+			}
+			return response, nil
+		}
+		if final := finalRouterError(err); final != nil {
+			return response, final
+		}
+		causes = append(causes, fmt.Sprintf("router %s: %s", addr, routerCause(err)))
+	}
+	return response, unreachable{fmt.Errorf("no router answered:\n%s", strings.Join(causes, "\n"))}
+}
+
+// finalRouterError returns nil if another router may answer differently.
+func finalRouterError(err error) error {
+	switch d := kvpb.DetailOf(err); d.GetReason() {
+	case kvpb.Reason_REASON_INVALID_ARGUMENT:
+		return misuse{errors.New(d.Message)}
+	case kvpb.Reason_REASON_UNAUTHENTICATED, kvpb.Reason_REASON_PERMISSION_DENIED:
+		return refusal{errors.New(d.Message)}
+	}
+	return nil
+}
+
+func routerCause(err error) string {
+	if status.Code(err) == codes.Unimplemented {
+		return "its release does not report load or connections: upgrade it"
+	}
+	return dial.Explain(status.Convert(err).Message())
+}
+
+func checkLimit(limit uint32) error {
+	if limit == 0 {
+		return misuse{errors.New("--limit is 0: give a positive number")}
+	}
+	return nil
+}
+
+type missingRouterView struct {
+	Addr string `json:"addr"`
+	Why  string `json:"why"`
+}
+
+func viewMissing(c *loadpb.Coverage) []missingRouterView {
+	return viewEach(c.GetMissing(), func(m *loadpb.MissingRouter) missingRouterView { return missingRouterView{m.Addr, m.Why} })
+}
