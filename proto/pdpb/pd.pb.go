@@ -3181,8 +3181,8 @@ type RouterReport struct {
 	MetricsAddr string                 `protobuf:"bytes,4,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
 	// The highest feature level that the router supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
-	// Where other routers forward published messages, and the hash of the token that this process
-	// shows them. Both are empty if the router has no publish and subscribe.
+	// Where other routers reach this one, and the hash of the token with which it forwards messages.
+	// Without publish and subscribe the hash is empty, and in release 0.2 the address too.
 	PeerAddr string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	PeerId   string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	// Only in AttachRouter, after RouterAck.wants_state, and then at least each second.
