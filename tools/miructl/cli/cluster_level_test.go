@@ -4,16 +4,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 func TestTheLevelIsShownWithItsNextStep(t *testing.T) {
+	const newest = uint32(level.Newest)
 	for want, status := range map[string]*pdpb.LevelStatus{
 		"placement driver a:1 supports only level 1: upgrade it\nRollback: possible": nil,
-		"store 2 is old: upgrade it\nRollback: possible":                             {Level: 1, NewestLevel: 3, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}}},
-		"raised in 1m30s":             {Level: 1, NewestLevel: 3, RaiseInMs: 90_400},
-		"Shards below this level: 3.": {Level: 3, NewestLevel: 3, ShardsBehind: 3},
-		"only by restoring a backup":  {Level: 3, NewestLevel: 3},
+		"store 2 is old: upgrade it\nRollback: possible":                             {Level: 1, NewestLevel: newest, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}}},
+		"raised in 1m30s":             {Level: 1, NewestLevel: newest, RaiseInMs: 90_400},
+		"Shards below this level: 3.": {Level: newest, NewestLevel: newest, ShardsBehind: 3},
+		"only by restoring a backup":  {Level: newest, NewestLevel: newest},
 	} {
 		var out strings.Builder
 		viewLevel(&pdpb.ClusterStatusResponse{PdLeader: "a:1", Level: status}).show(&out)
