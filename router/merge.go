@@ -242,12 +242,13 @@ func (c *cursor) requestPage() {
 	c.pages++
 	c.fetching = true
 	next := c.next
-	c.merge.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) { next <- c.merge.held.admit(response, c.excess(response)) })
+	c.merge.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) {
+		next <- c.merge.held.admit(response, c.excess(response.GetScanPage().GetRecords()))
+	})
 }
 
 // excess is the size of a record that alone is larger than a page. Such a record ends its page.
-func (c *cursor) excess(response *kvpb.Response) int {
-	records := response.GetScanPage().GetRecords()
+func (c *cursor) excess(records []*kvpb.Record) int {
 	if len(records) == 0 || len(records[len(records)-1].Value) <= c.max {
 		return 0
 	}
@@ -279,14 +280,12 @@ func (c *cursor) nextPage() (bool, error) {
 		if d := response.GetError(); d != nil {
 			return false, kvpb.Error(d)
 		}
-		c.merge.held.release(c.held) // of a page that had only records of other pieces
-		c.held = c.excess(response)
 		page := response.GetScanPage()
 		c.records, c.more = page.Records, page.More
 		if err := c.verify(page); err != nil {
 			return false, err
 		}
-		c.records = c.piece.Own(c.records)
+		c.keepOwnRecords()
 		if !c.more {
 			break
 		}
@@ -296,6 +295,14 @@ func (c *cursor) nextPage() (bool, error) {
 		}
 	}
 	return len(c.records) > 0, nil
+}
+
+// keepOwnRecords drops the records of other pieces from a new page, and releases their excess.
+func (c *cursor) keepOwnRecords() {
+	admitted := c.excess(c.records)
+	c.records = c.piece.Own(c.records)
+	c.held = min(admitted, c.excess(c.records))
+	c.merge.held.release(admitted - c.held)
 }
 
 // verify asserts what the merge builds on: a page is sorted and within the requested
