@@ -48,39 +48,47 @@ func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline
 	if req.Session.GetClient() == 0 {
 		w.routerWrite = d.BeginWrite()
 	}
-	w.advance(func() {})
+	w.start(w.advance(func() {}))
 }
 
-// advance calls record to update the batch. It then starts the parts that are due, or responds if
-// none is left.
-func (w *batchWrite) advance(record func()) {
+// advance calls record to update the batch, and returns the parts that are due. It responds if the
+// batch has ended.
+func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	w.mu.Lock()
 	record()
 	due := w.batch.Next(w.dispatcher.cache.Table())
 	response := w.batch.Response()
 	w.mu.Unlock()
 
-	for _, p := range due {
-		w.start(p)
-	}
 	if response == nil {
-		return
+		return due
 	}
 	if w.routerWrite != nil {
 		w.routerWrite.End()
 	}
 	w.respond(response)
+	return nil
 }
 
-func (w *batchWrite) start(p *parts.BatchPart) {
-	w.dispatcher.StartPinned(w.ctx, Pinned{
-		Pin:         p.Pin,
-		Request:     &kvpb.Request{Session: w.session, Call: &kvpb.Request_BatchWrite{BatchWrite: p.Request}},
-		Deadline:    w.deadline,
-		RouterWrite: w.routerWrite,
-		Doubt:       p.Doubt,
-		Respond:     func(r *kvpb.Response) { w.advance(func() { w.batch.Answered(p, r) }) },
-		// The new parts are authorized, which may block, and the caller may be a store's stream.
-		Moved: func(doubt *parts.Doubt) { go w.advance(func() { w.batch.Moved(p, doubt) }) },
-	})
+// endPart records how a part ended. Even a response can make a part due: that of a parent which has
+// returned. The caller may be a store's stream and authorizing may block, so another goroutine
+// starts the new parts.
+func (w *batchWrite) endPart(record func()) {
+	if due := w.advance(record); len(due) > 0 {
+		go w.start(due)
+	}
+}
+
+func (w *batchWrite) start(due []*parts.BatchPart) {
+	for _, p := range due {
+		w.dispatcher.StartPinned(w.ctx, Pinned{
+			Pin:         p.Pin,
+			Request:     &kvpb.Request{Session: w.session, Call: &kvpb.Request_BatchWrite{BatchWrite: p.Request}},
+			Deadline:    w.deadline,
+			RouterWrite: w.routerWrite,
+			Doubt:       p.Doubt,
+			Respond:     func(r *kvpb.Response) { w.endPart(func() { w.batch.Answered(p, r) }) },
+			Moved:       func(doubt *parts.Doubt) { w.endPart(func() { w.batch.Moved(p, doubt) }) },
+		})
+	}
 }
