@@ -46,13 +46,13 @@ func (s *server) deleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, re
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	mark, d := resumeMark(r, table)
+	checkpoint, d := parseResumeToken(r, table)
 	if d != nil {
 		return kvpb.Error(d)
 	}
 	sweep := &deletion{server: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(parts.HashesOf(r.Prefix), start)}
-	if mark != nil {
-		sweep.progress.Resume(*mark)
+	if checkpoint != nil {
+		sweep.progress.Resume(*checkpoint)
 	}
 	return sweep.run()
 }
@@ -75,11 +75,11 @@ func (x *deletion) run() error {
 		if err != nil {
 			return err
 		}
-		mark := x.progress.Answered(route, page)
-		if mark == nil {
+		checkpoint := x.progress.Answered(route, page)
+		if checkpoint == nil {
 			continue
 		}
-		token := resumeToken(x.request, x.server.cache.Cluster(), route, mark.Key)
+		token := resumeToken(x.request, x.server.cache.Cluster(), route, checkpoint.Key)
 		if err := x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted(), NextPageToken: token}); err != nil {
 			return err
 		}

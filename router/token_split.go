@@ -38,14 +38,14 @@ func resumeToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, route *rou
 	return append(b, key...)
 }
 
-// resumeMark returns where a range deletion goes on, or nil if it starts over: without a token, with
-// one of another cluster, or with one of format 1 whose shard has split.
-func resumeMark(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Mark, *kvpb.ErrorDetail) {
+// parseResumeToken returns where a range deletion goes on, or nil if it starts over: without a
+// token, with one of another cluster, or with one of format 1 whose shard has split.
+func parseResumeToken(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Checkpoint, *kvpb.ErrorDetail) {
 	if len(r.PageToken) == 0 {
 		return nil, nil
 	}
 	if r.PageToken[0] == splitTokenFormat {
-		return splitMark(r, table.Cluster)
+		return parseSplitToken(r, table.Cluster)
 	}
 	hash, key, d := deletedTo(r)
 	if d != nil {
@@ -55,10 +55,10 @@ func resumeMark(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Mark, *
 	if route.Epoch.Version > firstRangeVersion || resumeHash(table.Cluster, route.Range) != hash {
 		return nil, nil
 	}
-	return &parts.Mark{Hashes: route.Range, Key: key}, nil
+	return &parts.Checkpoint{Hashes: route.Range, Key: key}, nil
 }
 
-func splitMark(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID) (*parts.Mark, *kvpb.ErrorDetail) {
+func parseSplitToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID) (*parts.Checkpoint, *kvpb.ErrorDetail) {
 	t := r.PageToken
 	if len(t) <= splitTokenHead || len(t) > splitTokenHead+command.MaxKey {
 		return nil, damagedToken()
@@ -67,13 +67,13 @@ func splitMark(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID) (*parts.Mark
 		return nil, foreignToken()
 	}
 	first, last := binary.BigEndian.Uint32(t[tokenHead+8:]), binary.BigEndian.Uint32(t[tokenHead+12:])
-	mark := &parts.Mark{Hashes: partition.Range{First: partition.Hash(first), Last: partition.Hash(last)}, Key: t[splitTokenHead:]}
+	checkpoint := &parts.Checkpoint{Hashes: partition.Range{First: partition.Hash(first), Last: partition.Hash(last)}, Key: t[splitTokenHead:]}
 	start, _ := bounds(r.Prefix, r.Start, r.End)
-	if last < first || bytes.Compare(mark.Key, start) < 0 {
+	if last < first || bytes.Compare(checkpoint.Key, start) < 0 {
 		return nil, damagedToken()
 	}
 	if ident.ClusterID(binary.BigEndian.Uint64(t[tokenHead:])) != cluster {
 		return nil, nil
 	}
-	return mark, nil
+	return checkpoint, nil
 }

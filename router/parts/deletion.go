@@ -17,31 +17,31 @@ import (
 // The other child gets a new step from the same key.
 type Deletion struct {
 	start []byte
-	// left are the hashes that are not done.
-	left partition.Range
-	done bool
-	// marks are those of the current shard and of its ancestors, the narrowest last.
-	marks   []Mark
-	deleted uint64
+	// remaining holds the hashes that are not done.
+	remaining partition.Range
+	done      bool
+	// checkpoints are those of the current shard and of its ancestors, the narrowest last.
+	checkpoints []Checkpoint
+	deleted     uint64
 }
 
-// Mark says that the deletion is done for all hashes below Hashes, and within Hashes for the keys
-// before Key.
-type Mark struct {
+// Checkpoint says that the deletion is done for all hashes below Hashes, and within Hashes for the
+// keys before Key.
+type Checkpoint struct {
 	Hashes partition.Range
 	Key    []byte
 }
 
 // NewDeletion begins a deletion of the keys from start on that have one of the hashes.
 func NewDeletion(hashes partition.Range, start []byte) *Deletion {
-	return &Deletion{start: start, left: hashes}
+	return &Deletion{start: start, remaining: hashes}
 }
 
 // Resume skips what an earlier call has done. It must precede Next.
-func (d *Deletion) Resume(m Mark) {
-	d.left.First = max(d.left.First, m.Hashes.First)
-	d.done = d.left.First > d.left.Last
-	d.marks = []Mark{m}
+func (d *Deletion) Resume(c Checkpoint) {
+	d.remaining.First = max(d.remaining.First, c.Hashes.First)
+	d.done = d.remaining.First > d.remaining.Last
+	d.checkpoints = []Checkpoint{c}
 }
 
 // Done reports whether no step is left.
@@ -52,10 +52,10 @@ func (d *Deletion) Deleted() uint64 { return d.deleted }
 
 // Next returns the shard of the next step, and the key at which the step begins.
 func (d *Deletion) Next(table *routes.Table) (route *routes.Route, from []byte) {
-	route = table.FindHash(d.left.First)
-	for _, m := range slices.Backward(d.marks) {
-		if covers(m.Hashes, route.Range) {
-			return route, m.Key
+	route = table.FindHash(d.remaining.First)
+	for _, c := range slices.Backward(d.checkpoints) {
+		if covers(c.Hashes, route.Range) {
+			return route, c.Key
 		}
 	}
 	return route, d.start
@@ -63,17 +63,17 @@ func (d *Deletion) Next(table *routes.Table) (route *routes.Route, from []byte) 
 
 // Answered records the response to a step. It returns where the shard's next step begins, or nil
 // if the shard is done.
-func (d *Deletion) Answered(route *routes.Route, page *kvpb.DeletePageResponse) *Mark {
+func (d *Deletion) Answered(route *routes.Route, page *kvpb.DeletePageResponse) *Checkpoint {
 	d.deleted += uint64(page.Deleted)
-	d.marks = slices.DeleteFunc(d.marks, func(m Mark) bool { return m.Hashes == route.Range || !covers(m.Hashes, route.Range) })
+	d.checkpoints = slices.DeleteFunc(d.checkpoints, func(c Checkpoint) bool { return c.Hashes == route.Range || !covers(c.Hashes, route.Range) })
 	if len(page.Next) > 0 {
-		m := Mark{Hashes: route.Range, Key: page.Next}
-		d.marks = append(d.marks, m)
-		return &m
+		c := Checkpoint{Hashes: route.Range, Key: page.Next}
+		d.checkpoints = append(d.checkpoints, c)
+		return &c
 	}
-	d.done = route.Range.Last >= d.left.Last
+	d.done = route.Range.Last >= d.remaining.Last
 	if !d.done {
-		d.left.First = route.Range.Last + 1
+		d.remaining.First = route.Range.Last + 1
 	}
 	return nil
 }
