@@ -1,5 +1,16 @@
 package router
 
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+// CountKeys counts all keys up to a limit, as for a quota.
+func (r *Router) CountKeys(ctx context.Context, limit uint64) (uint64, error) {
+	return r.server.countKeys(guard.Trusted(ctx), guard.Span{}, limit)
+}
+
 // Methods lists the full names of all gRPC methods.
 func (r *Router) Methods() (names []string) {
 	for service, info := range r.grpc.server.GetServiceInfo() {

@@ -38,7 +38,7 @@ func underSplits(t *testing.T, keys []string, test func(*testing.T, *fixture)) {
 	splits := 0
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1})
+			h := open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
 			h.putAll(t, keys)
 			s := &splitter{fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
 			h.Play(s.play)
@@ -300,6 +300,40 @@ func TestBatchGetAndRedisCursorsGoOnAcrossSplits(t *testing.T) {
 		}
 		if seen != len(keys) {
 			t.Errorf("SCAN returned %d keys", seen)
+		}
+	})
+}
+
+func TestQuotasCountEachKeyOnceAcrossSplits(t *testing.T) {
+	const keys = 300
+	underSplits(t, numberedKeys(keys), func(t *testing.T, h *fixture) {
+		for _, limit := range []uint64{keys + 1, keys, keys / 2} {
+			if n, err := h.router.CountKeys(within(t, 20*time.Second), limit); err != nil || n != min(limit, keys) {
+				t.Errorf("%d keys up to a limit of %d, %v", n, limit, err)
+			}
+		}
+	})
+}
+
+// Most children are empty, so a scan that missed one would find no key.
+func TestRandomKeyFindsTheOnlyKeyAcrossSplits(t *testing.T) {
+	underSplits(t, []string{"only"}, func(t *testing.T, h *fixture) {
+		c := redistest.Dial(t, h.router.RedisAddr())
+		for range 3 {
+			if got := strings.Fields(c.Do("randomkey")); !slices.Equal(got, []string{"$4", "only"}) {
+				t.Fatal(got)
+			}
+		}
+	})
+}
+
+func TestFlushAllLeavesNoKeyAcrossSplits(t *testing.T) {
+	underSplits(t, numberedKeys(1100), func(t *testing.T, h *fixture) {
+		if got := redistest.Dial(t, h.router.RedisAddr()).Do("flushall"); strings.TrimSpace(got) != "+OK" {
+			t.Fatal(got)
+		}
+		if left, err := h.scan(t, &kvpb.ScanRequest{}); err != nil || len(left) > 0 {
+			t.Errorf("%d keys are left, %v", len(left), err)
 		}
 	})
 }
