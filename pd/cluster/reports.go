@@ -117,9 +117,6 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	default:
 		v.levels.reported = max(v.levels.reported, level.Of(r.Level))
 		sh.leaderView.observe(r)
-		if sh.ledBy(r) {
-			sh.traffic.observe(r, now)
-		}
 	}
 	v.refreshRoute(sh)
 }
@@ -130,6 +127,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
 			sh.lastLed, sh.orphaned = now, false
+			sh.traffic.observe(r, now)
 		}
 	}
 }

@@ -297,6 +297,13 @@ func TestTrafficComesFromLeaderReports(t *testing.T) {
 	if sh := w.Snapshot(w.now).Shard(1); sh.Writes > 550 {
 		t.Errorf("%v writes/s after the counters restarted", sh.Writes)
 	}
+	for range 60 { // an idle replica is not listed again
+		w.pass(time.Second)
+		w.report(1, false)
+	}
+	if sh := w.Snapshot(w.now).Shard(1); sh.Heat() > 10 {
+		t.Errorf("%v requests/s after a minute without any", sh.Heat())
+	}
 }
 
 func TestARemovedStoreCannotReport(t *testing.T) {
