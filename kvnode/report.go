@@ -118,5 +118,6 @@ func (n *Node) stats() *pdpb.StoreStats {
 	s := n.monitor.stats()
 	s.LogBytes, s.LogLimitBytes, s.LogState = n.store.LogBytes(), uint64(n.config.RetainBytes), n.store.LogState()
 	s.WriteMicros, s.MaxReplicas = n.store.WriteMicros(), uint32(n.config.MaxReplicas)
+	s.FirstScanPages, s.OverloadRefusals = n.store.FirstScanPages(), n.store.OverloadRefusals()
 	return s
 }

@@ -51,8 +51,8 @@ type Config struct {
 	// embedded one.
 	EtcdEndpoints []string
 
-	// InitialStores must run before the initial Shards are created. Defaults 3 and 16. Both are
-	// fixed at cluster creation.
+	// InitialStores must run before the initial Shards are created. Defaults 3 and 16. Both apply
+	// only at cluster creation; splits add shards later.
 	InitialStores, Shards int
 
 	// RaftLog is where replicas keep their logs: memory (default) or disk. WALSync is when applied

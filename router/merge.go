@@ -34,6 +34,7 @@ type merge struct {
 	span    span
 	limit   uint64 // records still to return
 	shards  int    // cursors, those that have ended included
+	ofAll   bool   // each shard has a part, so each further shard would add a page (S25)
 	routes  *routes.Cache
 	fetch   fetcher
 	held    *gathering // the records that exceed the window
@@ -92,6 +93,7 @@ func (s *span) skipPast(key []byte) {
 // begin waits for the first page of every shard that owns some of the hashes. window is what all
 // cursors together may hold.
 func (m *merge) begin(hashes partition.Range, window int) error {
+	m.ofAll = hashes == partition.Whole
 	return m.add(m.open(hashes, m.span, window)...)
 }
 
@@ -237,6 +239,7 @@ func (c *cursor) requestPage() {
 	r := &kvpb.ScanPageRequest{
 		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
+		FirstOfAll: c.pages == 0 && c.merge.ofAll,
 	}
 	c.page = min(2*c.page, c.max)
 	c.pages++

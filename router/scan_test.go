@@ -219,6 +219,26 @@ func TestScanOfATagReadsOneShard(t *testing.T) {
 	}
 }
 
+func TestOnlyTheFirstPagesOfAScanOverAllShardsAreMarked(t *testing.T) {
+	h := open(t, 2, router.Config{})
+	for i := range 20 {
+		h.put(t, fmt.Sprint("{u1}", i), string(make([]byte, 4000)))
+	}
+	for prefix, want := range map[string]int32{"": 2, "{u1}": 0} {
+		var pages, marked atomic.Int32
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			pages.Add(1)
+			if r.GetScanPage().GetFirstOfAll() {
+				marked.Add(1)
+			}
+			return nil, false
+		})
+		if _, err := h.scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
+			t.Errorf("prefix %q: %d of %d pages are marked, %v", prefix, marked.Load(), pages.Load(), err)
+		}
+	}
+}
+
 func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
 	h := open(t, 2, router.Config{})
 	for i := range 100 {

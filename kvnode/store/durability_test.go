@@ -322,6 +322,9 @@ func TestAStalledEngineRefusesWritesBeforeTheyEnterALog(t *testing.T) {
 		a := c.call(c.leader(), 1, putCall("k", "v"))
 		return a.GetError().GetReason() == kvpb.Reason_REASON_BUSY && a.GetError().RetryAfterMs > 0
 	})
+	if c.stores[c.leader()].OverloadRefusals() == 0 {
+		t.Error("the refusal was not counted")
+	}
 }
 
 func TestRequestsPerShardAreBounded(t *testing.T) {

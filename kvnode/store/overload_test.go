@@ -162,7 +162,7 @@ func TestAGetWaitsForOnePageAtMost(t *testing.T) {
 	a := newSingleStore(t, 1, 512<<20, 200<<20)
 	pages, gets := 0, 0
 	for i := range 11 {
-		call := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{}}}
+		call := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{FirstOfAll: i < 3}}}
 		if i == 10 {
 			call = getCall("k")
 		}
@@ -182,6 +182,9 @@ func TestAGetWaitsForOnePageAtMost(t *testing.T) {
 	}
 	if a.runUntilIdle(); pages != 10 {
 		t.Errorf("%d pages of 10 were served", pages)
+	}
+	if n := a.FirstScanPages(); n != 3 {
+		t.Errorf("%d pages were counted as first ones, want 3", n)
 	}
 }
 

@@ -19,6 +19,9 @@ var errUndecided = errors.New("a record may have expired")
 
 func (r *Request) scanPage() {
 	defer r.read.View.Release()
+	if r.Call.GetScanPage().GetFirstOfAll() {
+		r.store.load.firstPages.Add(1)
+	}
 	page, err := r.readPage()
 	switch {
 	case errors.Is(err, errUndecided):

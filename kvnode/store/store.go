@@ -71,6 +71,7 @@ type Store struct {
 	syncedRuns   uint64
 	stalledTicks atomic.Int64 // for how long the engine has held writes back
 	diskLow      atomic.Bool
+	load         loadCounters
 	clusterLevel risingLevel
 	// syncNow wakes the state syncer; departed reports progress to Depart.
 	syncNow, departed signal

@@ -16,6 +16,15 @@ func (s *served) count(read bool) {
 	s.writes.Add(1)
 }
 
+// loadCounters tell the placement driver when a split would do harm (S25).
+type loadCounters struct{ firstPages, overloads atomic.Uint64 }
+
+// FirstScanPages counts the first pages served for scans over all shards.
+func (s *Store) FirstScanPages() uint64 { return s.load.firstPages.Load() }
+
+// OverloadRefusals counts the requests that were refused because they would wait too long.
+func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
+
 // latencyAverage is the moving average of one kind of disk write. The placement driver detects
 // slow stores by the highest.
 type latencyAverage struct {

@@ -198,10 +198,12 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 		return d
 	}
 	if w.logs.stuck || !r.isRead() && !w.logs.admit(r.Call.SizeVT()) {
+		w.store.load.overloads.Add(1)
 		return busy(h.shard, 50, "store %v has no room left for its log in %s; it resumes when its disk and followers have caught up or the file system has room",
 			w.store.config.Store, w.store.config.LogDir)
 	}
 	if d := w.checkOverload(h, r); d != nil {
+		w.store.load.overloads.Add(1)
 		return d
 	}
 	if d := h.checkStamp(r); d != nil {

@@ -51,6 +51,12 @@ type StoreInfo struct {
 	// DiskLow: as a leader it refuses writes that add data. LogBroken: its Raft log
 	// is full or gone.
 	DiskLow, LogBroken bool
+
+	// SteadyFor is how long it has reported without a break.
+	SteadyFor time.Duration
+	// Since its process began: the first pages that it served for scans over all shards, and the
+	// requests that it refused for overload.
+	FirstPages, Overloads uint64
 }
 
 // ShardInfo is one shard.
@@ -74,6 +80,8 @@ type ShardInfo struct {
 	Bytes uint64
 	// Per second, as the leader counts them.
 	Reads, Writes float64
+
+	Split SplitInfo
 }
 
 // PeerInfo is one member of a shard's configuration.

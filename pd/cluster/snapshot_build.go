@@ -67,6 +67,11 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),
 		LogBroken:      s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemLogMissing),
+		FirstPages:     s.stats.GetFirstScanPages(),
+		Overloads:      s.stats.GetOverloadRefusals(),
+	}
+	if s.hasFullReport {
+		info.SteadyFor = now.Sub(s.storeHealth.lastArrival())
 	}
 	if s.record.Weight != nil {
 		info.Weight = *s.record.Weight
@@ -98,6 +103,7 @@ func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo 
 		Blocked:    sh.whyBlocked(),
 		Reads:      sh.traffic.reads,
 		Writes:     sh.traffic.writes,
+		Split:      v.splitInfo(sh),
 	}
 	info.Hosts = make([]ident.StoreID, len(sh.record.Stores))
 	for i, id := range sh.record.Stores {

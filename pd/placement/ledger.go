@@ -17,6 +17,8 @@ type Account struct {
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
+	// Splits counts the shards that it is splitting.
+	Splits int
 	// Misses counts consecutive transfers to the store that timed out. Shunned: it is still
 	// avoided.
 	Misses  int
@@ -54,6 +56,9 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 		if at := snap.Place(sh.Leader.Store()); sh.Leader != 0 && at >= 0 {
 			l.Accounts[at].Leaders++
 			l.Accounts[at].Heat += sh.Heat()
+		}
+		if sh.Split.Running {
+			l.PutSplit(snap, sh)
 		}
 	}
 	l.unit = max(emptyBytes, total/float64(max(1, replicas)))

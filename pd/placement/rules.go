@@ -54,6 +54,23 @@ type Rules struct {
 	// RaiseAfter is how long no process may have started before the feature level
 	// is raised. Default 1 h: the time in which an upgrade can be rolled back.
 	RaiseAfter time.Duration
+
+	// SplitAuto lets the scheduler split shards. Default off: a split separates keys that
+	// an atomic batch may rely on sharing a shard (S28).
+	SplitAuto bool
+	// SplitBytes is the size above which a shard splits. Default 8 GiB: about two minutes of a
+	// snapshot at its default rate.
+	SplitBytes uint64
+	// With too few shards for the stores, a shard splits from SplitSpreadBytes, default 1 GiB, or
+	// from SplitSpreadRate requests per second, default 5000.
+	SplitSpreadBytes uint64
+	SplitSpreadRate  float64
+	// SplitMaxReplicas is how many replicas automatic splits may bring a store to. Default 32:
+	// with more, writes share fewer log entries and cost more CPU.
+	SplitMaxReplicas int
+	// SplitWindow is how long load and calm must last before a split, and the first pause after a
+	// failed one. Default 10 min.
+	SplitWindow time.Duration
 }
 
 // WithDefaults fills in what is not set.
@@ -74,6 +91,11 @@ func (r Rules) WithDefaults() Rules {
 	r.HotShare = cmp.Or(r.HotShare, 1.5)
 	r.HotFloor = cmp.Or(r.HotFloor, 1000)
 	r.RaiseAfter = cmp.Or(r.RaiseAfter, time.Hour)
+	r.SplitBytes = cmp.Or(r.SplitBytes, 8<<30)
+	r.SplitSpreadBytes = cmp.Or(r.SplitSpreadBytes, 1<<30)
+	r.SplitSpreadRate = cmp.Or(r.SplitSpreadRate, 5000)
+	r.SplitMaxReplicas = cmp.Or(r.SplitMaxReplicas, 32)
+	r.SplitWindow = cmp.Or(r.SplitWindow, 10*time.Minute)
 	return r
 }
 
@@ -100,6 +122,12 @@ func (r Rules) Validate() error {
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
 	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)
 	check(r.RaiseAfter >= time.Second, "level.raise-after %v: at least 1s; `miructl cluster level raise` skips the wait", r.RaiseAfter)
+	for _, size := range []uint64{r.SplitBytes, r.SplitSpreadBytes} {
+		check(size >= 64<<10, "size %d: at least 64KiB; give a unit, such as 8GiB", size)
+	}
+	check(r.SplitSpreadRate >= 1, "split.spread-rate %v: at least 1 request per second", r.SplitSpreadRate)
+	check(r.SplitMaxReplicas >= 2 && r.SplitMaxReplicas <= 4096, "split.max-replicas %d: choose 2 to 4096", r.SplitMaxReplicas)
+	check(r.SplitWindow >= time.Second && r.SplitWindow <= 24*time.Hour, "split.window %v: choose 1s to 24h", r.SplitWindow)
 	return errors.Join(errs...)
 }
 

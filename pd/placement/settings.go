@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/input"
 )
 
 // Names of the settings that decide which failures a shard survives.
@@ -15,6 +17,9 @@ const (
 	LabelsSetting    = "placement.labels"
 	IsolationSetting = "placement.isolation"
 )
+
+// SplitAutoSetting turns automatic splits on. That needs a confirmation (S28).
+const SplitAutoSetting = "split.auto"
 
 const replicasHint = "give an odd number from 1 to 7"
 
@@ -44,6 +49,12 @@ func Settings() []Setting {
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
+		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},
+		{"split.bytes", "size above which a shard splits", func(r *Rules) any { return &r.SplitBytes }},
+		{"split.spread-bytes", "size from which a shard splits if there are fewer than four per store", func(r *Rules) any { return &r.SplitSpreadBytes }},
+		{"split.spread-rate", "requests per second from which a shard splits if there are fewer than four per store", func(r *Rules) any { return &r.SplitSpreadRate }},
+		{"split.max-replicas", "replicas per store at which automatic splits stop", func(r *Rules) any { return &r.SplitMaxReplicas }},
+		{"split.window", "how long load must last, and stores be steady, before an automatic split", func(r *Rules) any { return &r.SplitWindow }},
 	}
 }
 
@@ -52,6 +63,13 @@ func (s Setting) Value(r Rules) string {
 	switch v := s.field(&r).(type) {
 	case *int:
 		return strconv.Itoa(*v)
+	case *bool:
+		if *v {
+			return "on"
+		}
+		return "off"
+	case *uint64:
+		return exactSize(*v)
 	case *float64:
 		return strconv.FormatFloat(*v, 'g', -1, 64)
 	case *time.Duration:
@@ -62,6 +80,15 @@ func (s Setting) Value(r Rules) string {
 		return *v
 	}
 	panic(fmt.Sprintf("placement: the setting %s has a type that cannot be set", s.Name))
+}
+
+// exactSize writes a size in the largest unit that divides it.
+func exactSize(bytes uint64) string {
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	for bytes > 0 && bytes%1024 == 0 && len(units) > 1 {
+		bytes, units = bytes/1024, units[1:]
+	}
+	return strconv.FormatUint(bytes, 10) + units[0]
 }
 
 // RulesOf builds rules from stored settings; what is not set has its default.
@@ -146,6 +173,14 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 	case *int:
 		*v, err = strconv.Atoi(value)
 		hint = "a whole number"
+	case *bool:
+		if value != "on" && value != "off" {
+			return r, errors.New("give on or off")
+		}
+		*v = value == "on"
+	case *uint64:
+		*v, err = input.Size(value)
+		hint = "a size"
 	case *float64:
 		*v, err = strconv.ParseFloat(value, 64)
 		hint = "a number"

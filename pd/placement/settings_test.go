@@ -62,6 +62,9 @@ func TestARefusedChangeNamesTheRemedy(t *testing.T) {
 		{"store.down-after", "3s", "longer than store.disconnected-after (5s)"},
 		{LabelsSetting, "zone", `placement.isolation "dc" must be one of`},
 		{LabelsSetting, "", `placement.isolation "dc" must be one of`},
+		{SplitAutoSetting, "true", "give on or off"},
+		{"split.bytes", "8", "give a unit, such as 8GiB"},
+		{"split.bytes", "-1GiB", "give a size, such as 8GiB"},
 		{"placement.replica", "", "there is no setting"},
 	} {
 		if _, err := Change(stored, c.name, c.value); err == nil || !strings.Contains(err.Error(), c.want) {

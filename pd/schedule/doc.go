@@ -1,4 +1,4 @@
-// Package schedule plans repairs, drains, and the balancing of leaders, replicas and traffic.
+// Package schedule plans repairs, drains, splits, and the balancing of leaders, replicas and traffic.
 // A Pass visits all shards once and returns operations without running them. It adds each to
 // the ledger, so later decisions account for it.
 //
@@ -11,6 +11,7 @@
 //	when a lost replica is replaced; isolation     repair.go; spread.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
 //	drains; moves that an administrator asked for  drain.go; admin.go
+//	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the forecast of a rebalance; a health issue    forecast.go; issues.go
 //	thresholds (disk, hot), moves at once          pd/placement/rules.go
 //	the delay for a dead replica; a down store     pd/placement/rules.go; pd/cluster/view.go

@@ -10,13 +10,13 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// Issues returns the placement issues that require action.
+// Issues returns the placement issues that require action, and notices about splits.
 func Issues(in Input) []cluster.Issue {
 	if !in.Snapshot.Settled {
 		return nil
 	}
 	ps := open(in)
-	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached())
+	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit())
 }
 
 // findUnplaceable finds shards for which a replica is missing and no store can

@@ -32,6 +32,8 @@ type model struct {
 	moved, transferred int
 	// wrong is the first instruction that must never have been given.
 	wrong string
+
+	mSplits
 }
 
 type mStore struct {
@@ -49,6 +51,8 @@ type mShard struct {
 	waiting []ident.PeerID
 	joining []*pdpb.PeerChange // of a joint configuration that is to be left
 	behind  map[ident.PeerID]uint64
+	// oneTag of its bytes cannot be divided. toCopy is what its split has yet to copy.
+	oneTag, toCopy uint64
 }
 
 func newModel(stores, shards int) *model {
@@ -75,7 +79,9 @@ func (m *model) join(labels map[string]string) *mStore {
 
 func (m *model) addShard(bytes uint64, on ...int) *mShard {
 	sh := &mShard{behind: map[ident.PeerID]uint64{}}
-	sh.ID, sh.Generation, sh.Conf, sh.Bytes = ident.ShardID(len(m.shards)+1), 1, 1, bytes
+	m.lastShard++
+	sh.ID, sh.Generation, sh.Conf, sh.Bytes = m.lastShard, 1, 1, bytes
+	sh.Split.Hashes = 1 << 28
 	for _, s := range on {
 		store := m.stores[s-1]
 		sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: store.name(), Role: metapb.PeerRole_PEER_ROLE_VOTER})
@@ -107,7 +113,7 @@ func (m *model) run(quiet, most int) int {
 	calm := 0
 	for n := range most {
 		m.tick()
-		if calm++; len(m.controller.Running()) > 0 {
+		if calm++; len(m.controller.Running()) > 0 || m.splitting() > 0 {
 			calm = 0
 		}
 		if calm >= quiet {
@@ -135,13 +141,15 @@ func (m *model) tick() {
 		}
 		m.planned[op.By]++
 	}
+	m.split(snap)
 	m.tidy()
 }
 
 func (m *model) input(snap *cluster.Snapshot) Input {
 	return Input{
 		Snapshot: snap, Rules: m.rules, Controller: m.controller,
-		Paused: func(name string) bool { return slices.Contains(m.paused, name) },
+		Paused:  func(name string) bool { return slices.Contains(m.paused, name) },
+		History: &m.history, MaySplit: func(ident.ShardID) error { return m.refusal },
 	}
 }
 
@@ -149,6 +157,7 @@ func (m *model) paint() *cluster.Snapshot {
 	snap := cluster.Snapshot{At: m.now, Settled: true}
 	for _, s := range m.stores {
 		info := s.StoreInfo
+		info.SteadyFor = m.now.Sub(s.downSince)
 		for _, sh := range m.shards {
 			if sh.Peer(s.ID) != nil {
 				info.AvailableBytes -= min(info.AvailableBytes, sh.Bytes)
@@ -234,7 +243,7 @@ func (sh *mShard) all(m *model) bool {
 }
 
 func (m *model) obey(act *operation.Act) {
-	sh := m.shards[act.Shard-1]
+	sh := m.shard(act.Shard)
 	if act.Host != 0 {
 		sh.hosts = append(sh.hosts, act.Host)
 		return

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,7 +14,7 @@ import (
 // Scheduler is one purpose for which shards change.
 type Scheduler struct {
 	Name, About string
-	// plan adds operations to the pass.
+	// plan adds operations to the pass. It is nil for splits, which Splits plans.
 	plan func(*pass)
 	// explain notes what the scheduler has to say about one shard, or about one
 	// store. Either may be nil.
@@ -30,6 +31,7 @@ func All() []Scheduler {
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
 		{"balance", "balances replicas across stores, by number and size", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
+		{SplitScheduler, "splits shards that are large, or too few for the stores, if split.auto is on", nil, explainSplit, explainSplitOf},
 	}
 }
 
@@ -47,6 +49,11 @@ type Input struct {
 	Paused func(name string) bool
 	// Requests are the pending changes that administrators requested.
 	Requests []AdminRequest
+	// History is the load that was observed before this cluster snapshot. Nil is an empty one.
+	History *History
+	// MaySplit says why a split of a shard would be refused even to an administrator. It is
+	// needed only with a History.
+	MaySplit func(ident.ShardID) error
 }
 
 // Pass looks at all shards once and returns what should be done, the most
@@ -57,7 +64,7 @@ func Pass(in Input) []*operation.Operation {
 	}
 	ps := open(in)
 	for _, s := range All() {
-		if in.Paused == nil || !in.Paused(s.Name) {
+		if s.plan != nil && (in.Paused == nil || !in.Paused(s.Name)) {
 			ps.by, ps.probes = s.Name, maxProbes
 			s.plan(ps)
 		}
@@ -71,6 +78,8 @@ type pass struct {
 	by         string // the scheduler at work
 	controller *operation.Controller
 	requests   []AdminRequest
+	history    *History
+	maySplit   func(ident.ShardID) error
 	// busy shards, by index, have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operation.Operation
@@ -96,6 +105,8 @@ func open(in Input) *pass {
 		PlanContext: placement.NewPlanContext(in.Snapshot, in.Rules),
 		controller:  in.Controller,
 		requests:    in.Requests,
+		history:     cmp.Or(in.History, &History{}),
+		maySplit:    in.MaySplit,
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
 	}

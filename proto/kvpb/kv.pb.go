@@ -3466,10 +3466,13 @@ type ScanPageRequest struct {
 	End   []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
 	Limit uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The page closes at the record that reaches this size; at most 4 MiB.
-	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	Reverse       bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	KeysOnly      bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	Stale         *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Reverse  bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	KeysOnly bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	Stale    *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
+	// This is a shard's first page of a scan over all shards. Each further shard would add such a
+	// page, so the placement driver splits no shard while they are frequent.
+	FirstOfAll    bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3551,6 +3554,13 @@ func (x *ScanPageRequest) GetStale() *Stale {
 		return x.Stale
 	}
 	return nil
+}
+
+func (x *ScanPageRequest) GetFirstOfAll() bool {
+	if x != nil {
+		return x.FirstOfAll
+	}
+	return false
 }
 
 type ScanPageResponse struct {
@@ -5548,7 +5558,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xcf\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xf1\x01\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -5556,7 +5566,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x18\n" +
 	"\areverse\x18\x05 \x01(\bR\areverse\x12\x1b\n" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12*\n" +
-	"\x05stale\x18\a \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\"k\n" +
+	"\x05stale\x18\a \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12 \n" +
+	"\ffirst_of_all\x18P \x01(\bR\n" +
+	"firstOfAll\"k\n" +
 	"\x10ScanPageResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +

@@ -1987,7 +1987,9 @@ type SetConfigRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Empty: the default.
-	Value         string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Value string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// Accepts what splits mean for applications. Without it, split.auto cannot be turned on.
+	Confirmed     bool `protobuf:"varint,80,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2034,6 +2036,13 @@ func (x *SetConfigRequest) GetValue() string {
 		return x.Value
 	}
 	return ""
+}
+
+func (x *SetConfigRequest) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
 }
 
 type SetConfigResponse struct {
@@ -2615,10 +2624,11 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12#\n" +
 	"\rdefault_value\x18\x03 \x01(\tR\fdefaultValue\x12\x14\n" +
-	"\x05about\x18\x04 \x01(\tR\x05about\"<\n" +
+	"\x05about\x18\x04 \x01(\tR\x05about\"Z\n" +
 	"\x10SetConfigRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"1\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x1c\n" +
+	"\tconfirmed\x18P \x01(\bR\tconfirmed\"1\n" +
 	"\x11SetConfigResponse\x12\x1c\n" +
 	"\tstatement\x18\x01 \x03(\tR\tstatement\"\xaf\x02\n" +
 	"\bSteering\x12A\n" +

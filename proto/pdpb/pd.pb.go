@@ -1480,10 +1480,14 @@ type StoreStats struct {
 	// What the store knows to be wrong with itself, at most one of each kind.
 	Problems []*StoreProblem `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The store refuses writes that add data, so it should not lead.
-	DiskLow       bool          `protobuf:"varint,8,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
-	BrokenLinks   []*BrokenLink `protobuf:"bytes,9,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DiskLow     bool          `protobuf:"varint,8,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
+	BrokenLinks []*BrokenLink `protobuf:"bytes,9,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"`
+	// Since the process began: the pages with ScanPageRequest.first_of_all that it has served, and
+	// the requests that it has refused because they would wait too long.
+	FirstScanPages   uint64 `protobuf:"varint,80,opt,name=first_scan_pages,json=firstScanPages,proto3" json:"first_scan_pages,omitempty"`
+	OverloadRefusals uint64 `protobuf:"varint,81,opt,name=overload_refusals,json=overloadRefusals,proto3" json:"overload_refusals,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StoreStats) Reset() {
@@ -1584,6 +1588,20 @@ func (x *StoreStats) GetBrokenLinks() []*BrokenLink {
 		return x.BrokenLinks
 	}
 	return nil
+}
+
+func (x *StoreStats) GetFirstScanPages() uint64 {
+	if x != nil {
+		return x.FirstScanPages
+	}
+	return 0
+}
+
+func (x *StoreStats) GetOverloadRefusals() uint64 {
+	if x != nil {
+		return x.OverloadRefusals
+	}
+	return 0
 }
 
 // BrokenLink says that the messages of the reporting store or router do not reach a store.
@@ -4577,7 +4595,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\x96\x03\n" +
+	"totalBytes\"\xed\x03\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -4589,7 +4607,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fwrite_micros\x18\x14 \x01(\x04R\vwriteMicros\x127\n" +
 	"\bproblems\x18\a \x03(\v2\x1b.miruvor.pd.v1.StoreProblemR\bproblems\x12\x19\n" +
 	"\bdisk_low\x18\b \x01(\bR\adiskLow\x12<\n" +
-	"\fbroken_links\x18\t \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\"\x83\x01\n" +
+	"\fbroken_links\x18\t \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12(\n" +
+	"\x10first_scan_pages\x18P \x01(\x04R\x0efirstScanPages\x12+\n" +
+	"\x11overload_refusals\x18Q \x01(\x04R\x10overloadRefusals\"\x83\x01\n" +
 	"\n" +
 	"BrokenLink\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x15\n" +

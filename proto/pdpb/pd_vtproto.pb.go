@@ -1247,6 +1247,20 @@ func (m *StoreStats) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OverloadRefusals != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OverloadRefusals))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x88
+	}
+	if m.FirstScanPages != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FirstScanPages))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.WriteMicros != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WriteMicros))
 		i--
@@ -4744,6 +4758,12 @@ func (m *StoreStats) SizeVT() (n int) {
 	}
 	if m.WriteMicros != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.WriteMicros))
+	}
+	if m.FirstScanPages != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.FirstScanPages))
+	}
+	if m.OverloadRefusals != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.OverloadRefusals))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9216,6 +9236,44 @@ func (m *StoreStats) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.WriteMicros |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 80:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FirstScanPages", wireType)
+			}
+			m.FirstScanPages = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FirstScanPages |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 81:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OverloadRefusals", wireType)
+			}
+			m.OverloadRefusals = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OverloadRefusals |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

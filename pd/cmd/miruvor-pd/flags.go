@@ -26,5 +26,5 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.AdminPasswordFile, "admin-password-file", "", "a new cluster requires authentication, and its user admin has the password in this `file`; a missing file gets a random one")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append administrative actions and refusals to this `file` (default: the log)")
 	f.IntVar(&c.InitialStores, "initial-stores", defaults.InitialStores, "`stores` that must run before the initial shards are created")
-	f.IntVar(&c.Shards, "shards", defaults.Shards, "`number` of initial shards")
+	f.IntVar(&c.Shards, "shards", defaults.Shards, "`number` of initial shards; they can be split later, but not merged")
 }

@@ -1,0 +1,57 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// SplitInfo is what the split scheduler needs to know of a shard. All of it follows from records
+// and current reports, so a new leading driver decides as the previous one did.
+type SplitInfo struct {
+	// Hashes is the width of the shard's range.
+	Hashes uint64
+	// Running: its stores are copying it, or it is about to end.
+	Running bool
+	// Failures counts the void attempts to split it. The other three describe the latest.
+	Failures int
+	FailedAt time.Time
+	Failure  string
+	Diverged bool
+	// ParentBytes is the size of its parent when that was split, zero for an initial shard.
+	// SiblingBytes is the present size of the other half of the parent's range.
+	ParentBytes, SiblingBytes uint64
+}
+
+func (v *View) splitInfo(sh *shard) SplitInfo {
+	hashes, split := sh.record.GetRange(), sh.record.GetSplit()
+	info := SplitInfo{Hashes: uint64(hashes.GetLast()-hashes.GetFirst()) + 1, Running: split.Pending()}
+	if split.GetState() == metapb.SplitState_SPLIT_STATE_VOID {
+		info.Failures = int(split.Attempt)
+		info.FailedAt = time.UnixMilli(split.EndedMs)
+		info.Failure = split.CancelReason
+		info.Diverged = split.Diverged
+	}
+	if parent := v.shards[ident.ShardID(sh.record.Parent)]; parent != nil {
+		info.ParentBytes = parent.record.GetSplit().GetBytes()
+		info.SiblingBytes = v.childBytes(parent, sh)
+	}
+	return info
+}
+
+// childBytes sums the sizes of the shards that serve the range of a parent, apart from one child.
+func (v *View) childBytes(parent, except *shard) (bytes uint64) {
+	for _, c := range parent.record.GetSplit().GetChildren() {
+		switch child := v.shards[ident.ShardID(c.Shard)]; {
+		case child == nil, child == except:
+		case child.record.GetSplit().Ended():
+			bytes += v.childBytes(child, nil)
+		default:
+			if leader := v.stores[child.leaderView.leader.Store()]; leader != nil {
+				bytes += leader.replicas[child.id()].GetBytes()
+			}
+		}
+	}
+	return bytes
+}

@@ -1,0 +1,118 @@
+package placement
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
+)
+
+// splitRoom is the chain that each store of a shard must pass for an automatic split, and that
+// waiting does not change (S26).
+var splitRoom = []filter{splitReplicasFilter, splitDiskFilter}
+
+// splitting is the whole chain.
+var splitting = []filter{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, slowFilter, logFilter, copyFilter}
+
+// SplitVerdict returns the verdict of the first store of a shard that stands against an automatic
+// split, and whether there is one.
+func (pc *PlanContext) SplitVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
+	return pc.firstRefusal(splitting, sh)
+}
+
+// SplitRoomVerdict is SplitVerdict for the lack of disk space or replica slots alone.
+func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
+	return pc.firstRefusal(splitRoom, sh)
+}
+
+// StoreSplitVerdict returns one store's verdict for an automatic split of a shard.
+func (pc *PlanContext) StoreSplitVerdict(sh *cluster.ShardInfo, at int) Verdict {
+	return pc.verdict(splitting, &Question{Shard: sh}, at)
+}
+
+func (pc *PlanContext) firstRefusal(chain []filter, sh *cluster.ShardInfo) (Verdict, bool) {
+	q := &Question{Shard: sh}
+	for i := range sh.Peers {
+		if at := pc.Place(sh.Peers[i].Store()); at >= 0 && !pc.passes(chain, q, at) {
+			return pc.verdict(chain, q, at), true
+		}
+	}
+	return Verdict{}, false
+}
+
+var splitReplicasFilter = filter{
+	"replicas",
+	func(pc *PlanContext, _ *Question, at int) bool {
+		return pc.Accounts[at].Replicas >= min(pc.Rules.SplitMaxReplicas, pc.replicasBeforeReserve(at))
+	},
+	func(pc *PlanContext, _ *Question, at int) string {
+		has := plural.Of(pc.Accounts[at].Replicas, "replica")
+		if most := pc.replicasBeforeReserve(at); most < pc.Rules.SplitMaxReplicas {
+			return fmt.Sprintf("it has %s, and splits stop at %d to keep a quarter of its limit for repairs", has, most)
+		}
+		return fmt.Sprintf("it has %s, and split.max-replicas is %d", has, pc.Rules.SplitMaxReplicas)
+	},
+}
+
+// replicasBeforeReserve is three quarters of a store's replica limit.
+func (pc *PlanContext) replicasBeforeReserve(at int) int {
+	limit := pc.Rules.StoreReplicas
+	if own := pc.Stores[at].MaxReplicas; own > 0 {
+		limit = min(limit, own)
+	}
+	return 3 * limit / 4
+}
+
+var splitDiskFilter = filter{
+	"disk",
+	func(pc *PlanContext, q *Question, at int) bool {
+		return pc.Stores[at].CapacityBytes > 0 && pc.diskUseInSplit(q, at) > pc.Rules.DiskStop
+	},
+	func(pc *PlanContext, q *Question, at int) string {
+		return fmt.Sprintf("its disk of %s would be %.0f %% full with twice the shard's size, the stop is at %.0f %%",
+			humanize.IBytes(pc.Stores[at].CapacityBytes), 100*pc.diskUseInSplit(q, at), 100*pc.Rules.DiskStop)
+	},
+}
+
+// diskUseInSplit allows for the children, and as much for the writes and compactions meanwhile.
+func (pc *PlanContext) diskUseInSplit(q *Question, at int) float64 {
+	return pc.diskUse(q, at) + float64(q.Shard.Bytes)/float64(pc.Stores[at].CapacityBytes)
+}
+
+// restartFilter spares a rolling restart, which would end each attempt in turn.
+var restartFilter = filter{
+	"steady",
+	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].SteadyFor < pc.Rules.SplitWindow },
+	func(pc *PlanContext, _ *Question, at int) string {
+		return fmt.Sprintf("it started, reconnected or was unresponsive %v ago, and split.window is %v",
+			pc.Stores[at].SteadyFor.Round(time.Second), pc.Rules.SplitWindow)
+	},
+}
+
+// copyFilter lets repairs, drains and balancing go first: they need the same disks.
+var copyFilter = filter{
+	"limit",
+	func(pc *PlanContext, _ *Question, at int) bool {
+		a := &pc.Accounts[at]
+		return a.Splits+a.Incoming+a.Outgoing > 0
+	},
+	func(pc *PlanContext, _ *Question, at int) string {
+		if pc.Accounts[at].Splits > 0 {
+			return "it is splitting a shard, and splits one at a time"
+		}
+		return "it sends or receives a replica, and moves come first"
+	},
+}
+
+// PutSplit accounts for the copies that a split makes on the stores of a shard.
+func (l *Ledger) PutSplit(snap *cluster.Snapshot, sh *cluster.ShardInfo) {
+	for i := range sh.Peers {
+		if at := snap.Place(sh.Peers[i].Store()); at >= 0 {
+			l.Accounts[at].Splits++
+			l.Accounts[at].IncomingBytes += float64(sh.Bytes)
+		}
+	}
+}

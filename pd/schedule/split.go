@@ -1,0 +1,224 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
+)
+
+// SplitScheduler is the name of the scheduler that splits shards.
+const SplitScheduler = "split"
+
+const (
+	// shardsPerStore is enough to balance stores within a few percent. More only cost CPU.
+	shardsPerStore = 4
+	// lopsidedShare of its parent's range in one child shows a single large key or tag.
+	lopsidedShare = 0.9
+	// Scans stop splits if their first pages are more than maxScanShare of all requests. Below
+	// minScanRate pages per second they cost too little to matter: in an otherwise idle cluster,
+	// a key quota or a backup would reach any share.
+	maxScanShare = 0.05
+	minScanRate  = 100
+	// maxBackoffDoublings bounds the pause after failed attempts to 64 windows.
+	maxBackoffDoublings = 6
+)
+
+// Split is the decision to split a shard.
+type Split struct {
+	Shard ident.ShardID
+	Why   string
+}
+
+// Splits returns the automatic splits to begin now. It must be called after the operations of Pass
+// have been started: a split yields to every other scheduler.
+func Splits(in Input) []Split {
+	if !in.Snapshot.Settled || !in.Rules.SplitAuto || in.Paused != nil && in.Paused(SplitScheduler) {
+		return nil
+	}
+	sp := newSplitter(open(in))
+	if sp.clusterObstacle() != "" {
+		return nil
+	}
+	var splits []Split
+	for _, sh := range sp.candidates() {
+		reason, due := sp.reason(sh) // an earlier split of this pass may have been the last one needed
+		if !due || sp.obstacle(sh, reason) != "" {
+			continue
+		}
+		if sp.probes < 0 {
+			break
+		}
+		sp.probes -= len(sp.Shards) // maySplit looks at all reports
+		if sp.maySplit(sh.ID) != nil {
+			continue
+		}
+		sp.PutSplit(sp.Snapshot, sh)
+		sp.shards++
+		splits = append(splits, Split{sh.ID, reason.text})
+	}
+	return splits
+}
+
+// DueSplits lists the shards that will be split once temporary obstacles have passed. It does
+// not foresee the splits of their children.
+func DueSplits(in Input) []Split {
+	sp := newSplitter(open(in))
+	if !in.Rules.SplitAuto || sp.scanObstacle() != "" {
+		return nil
+	}
+	var splits []Split
+	for _, sh := range sp.candidates() {
+		reason, due := sp.reason(sh)
+		if _, full := sp.SplitRoomVerdict(sh); !due || full {
+			continue
+		}
+		for i := range sh.Peers {
+			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &cluster.ShardInfo{}, 1)
+		}
+		sp.shards++
+		splits = append(splits, Split{sh.ID, reason.text})
+	}
+	return splits
+}
+
+// splitter decides on automatic splits (S25, S26).
+//
+// More shards on the same stores cost more CPU per request, and shards never merge. So a shard
+// needs a reason to split: to give stores enough shards to balance, or to stay small enough to
+// move. Then nothing may stand against it, in the cluster (clusterObstacle) or in the shard and
+// its stores (obstacle).
+//
+// Splitting ends by itself, because each split adds a shard and halves a size. It cannot undo
+// the work of another scheduler either: the children stay on the stores of their parent.
+type splitter struct {
+	*pass
+	// shards counts the shards once all running splits have ended, and target is how many the
+	// stores should have.
+	shards, target int
+	// widest is the number of hashes of the widest shard.
+	widest uint64
+}
+
+func newSplitter(ps *pass) *splitter {
+	sp := &splitter{pass: ps, shards: len(ps.Shards), target: shardsPerStore * ps.Hosts()}
+	for i := range ps.Shards {
+		split := &ps.Shards[i].Split
+		if split.Running {
+			sp.shards++
+		}
+		sp.widest = max(sp.widest, split.Hashes)
+	}
+	return sp
+}
+
+// candidates lists the shards that have a reason to split, the largest first.
+func (sp *splitter) candidates() []*cluster.ShardInfo {
+	var all []*cluster.ShardInfo
+	for i := range sp.Shards {
+		if sh := &sp.Shards[i]; !sh.Split.Running && (sp.spreads(sh) || sp.oversized(sh) && !lopsided(sh)) {
+			all = append(all, sh)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *cluster.ShardInfo) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	return all
+}
+
+// splitReason is why a shard should split.
+type splitReason struct {
+	text   string
+	bySize bool
+}
+
+func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
+	switch {
+	case sp.spreads(sh):
+		load := "has " + humanize.IBytes(sh.Bytes)
+		if sh.Bytes < sp.Rules.SplitSpreadBytes {
+			load = fmt.Sprintf("serves %.0f requests/s", sh.Heat())
+		}
+		return splitReason{text: fmt.Sprintf("to spread: %s, and it %s", sp.counts(), load)}, true
+	case sp.oversized(sh) && !lopsided(sh):
+		text := fmt.Sprintf("by size: it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
+		return splitReason{text: text, bySize: true}, true
+	}
+	return splitReason{}, false
+}
+
+// counts compares the number of shards with that of stores.
+func (sp *splitter) counts() string {
+	return fmt.Sprintf("%s %s", plural.Choose(sp.target/shardsPerStore, "store has", "stores have"), plural.Of(sp.shards, "shard"))
+}
+
+// spreads reports whether a shard should split so that more stores can share its load. Only the
+// widest shards do, so one hot or large key is not chased through ever smaller ranges.
+func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
+	return sp.shards < sp.target && sp.amongWidest(sh) &&
+		(sh.Bytes >= sp.Rules.SplitSpreadBytes || sp.history.busyFor(sh.ID) >= sp.Rules.SplitWindow)
+}
+
+// amongWidest ignores the few hashes by which uneven divisions differ.
+func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool { return 4*sh.Split.Hashes > 3*sp.widest }
+
+func (sp *splitter) oversized(sh *cluster.ShardInfo) bool { return sh.Bytes > sp.Rules.SplitBytes }
+
+// lopsided reports whether the last split left almost everything in this child. Another one
+// would do the same, so it waits until the shard has doubled.
+func lopsided(sh *cluster.ShardInfo) bool {
+	return sh.Bytes < 2*sh.Split.ParentBytes && float64(sh.Bytes) > lopsidedShare*float64(sh.Bytes+sh.Split.SiblingBytes)
+}
+
+// clusterObstacle says why no shard may split now; empty if one may.
+func (sp *splitter) clusterObstacle() string {
+	if left := sp.Rules.SplitWindow - sp.history.observedFor(); left > 0 {
+		return fmt.Sprintf("this placement driver observes the load for another %v (split.window)", left.Round(time.Second))
+	}
+	return sp.scanObstacle()
+}
+
+func (sp *splitter) scanObstacle() string {
+	share, rate, over := sp.history.scans()
+	if share <= maxScanShare || rate < minScanRate {
+		return ""
+	}
+	return fmt.Sprintf("short scans were %.0f %% of the stores' requests in the last %v (at most %.0f %%), and each further shard makes them slower",
+		100*share, over.Round(time.Second), 100*maxScanShare)
+}
+
+// obstacle says why a shard that has a reason to split must wait; empty if it need not.
+func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
+	if sh.Split.Diverged {
+		return "the copies of its last attempt differed, so only `miructl shard split` tries again"
+	}
+	if left := sp.backoff(sh); left > 0 {
+		return fmt.Sprintf("attempt %d was given up (%s), and the next is due in %v", sh.Split.Failures, sh.Split.Failure, left.Round(time.Second))
+	}
+	if !sp.movable(sp.index(sh)) || len(sh.Peers) != sp.Wanted() || len(sh.Hosts) != len(sh.Peers) {
+		return "a shard splits only when it has its target number of voters, all live and caught up, and no operation"
+	}
+	if v, refused := sp.SplitVerdict(sh); refused {
+		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
+	}
+	for i := range sh.Peers {
+		// A split to spread is the remedy for overload. One by size can wait.
+		if store := sh.Peers[i].Store(); reason.bySize && sp.history.overloadedWithin(store, sp.Rules.SplitWindow) {
+			return fmt.Sprintf("store %v: it was overloaded in the last %v (split.window)", store, sp.Rules.SplitWindow)
+		}
+	}
+	return ""
+}
+
+// backoff is what remains of the pause after a void attempt. It doubles with each one.
+func (sp *splitter) backoff(sh *cluster.ShardInfo) time.Duration {
+	if sh.Split.Failures == 0 {
+		return 0
+	}
+	pause := sp.Rules.SplitWindow << min(sh.Split.Failures-1, maxBackoffDoublings)
+	return pause - sp.At.Sub(sh.Split.FailedAt)
+}

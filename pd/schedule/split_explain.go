@@ -1,0 +1,142 @@
+package schedule
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// failuresShown is the number of void attempts from which health mentions a shard.
+const failuresShown = 3
+
+func explainSplit(ps *pass, sh *cluster.ShardInfo) {
+	if sh.Split.Running {
+		ps.say("it is being split; `miructl op ls` shows the progress")
+		return
+	}
+	sp := newSplitter(ps)
+	sp.sayIfOff()
+	reason, due := sp.reason(sh)
+	if !due {
+		ps.say("no split to spread: %s", sp.whyNotSpread(sh))
+		ps.say("no split by size: %s", sp.whyNotBySize(sh))
+		return
+	}
+	ps.say("it should split %s", reason.text)
+	if obstacle := sp.anyObstacle(sh, reason); obstacle != "" {
+		ps.say("it waits: %s", obstacle)
+	}
+}
+
+func (sp *splitter) sayIfOff() {
+	if !sp.Rules.SplitAuto {
+		sp.say("split.auto is off, because a split can break atomic batches and MSETNX over several tags")
+	}
+}
+
+func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
+	switch busy := sp.history.busyFor(sh.ID); {
+	case sp.shards >= sp.target:
+		return fmt.Sprintf("%s, and %d per store are enough", sp.counts(), shardsPerStore)
+	case !sp.amongWidest(sh):
+		return "other shards have wider ranges, and split first"
+	case busy > 0:
+		return fmt.Sprintf("it has served %.0f requests/s or more for %v, and split.window is %v",
+			sp.Rules.SplitSpreadRate, busy.Round(time.Second), sp.Rules.SplitWindow)
+	}
+	return fmt.Sprintf("it has %s (split.spread-bytes is %s) and serves %.0f requests/s (split.spread-rate is %.0f)",
+		humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitSpreadBytes), sh.Heat(), sp.Rules.SplitSpreadRate)
+}
+
+func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {
+	if !sp.oversized(sh) {
+		return fmt.Sprintf("it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
+	}
+	return fmt.Sprintf("it has %s and the other half of its parent %s, so one key or tag holds most of it; the next attempt is at %s",
+		humanize.IBytes(sh.Bytes), humanize.IBytes(sh.Split.SiblingBytes), humanize.IBytes(2*sh.Split.ParentBytes))
+}
+
+// anyObstacle returns the first thing that stops a due split, in the order of Splits.
+func (sp *splitter) anyObstacle(sh *cluster.ShardInfo, reason splitReason) string {
+	if obstacle := sp.clusterObstacle(); obstacle != "" {
+		return obstacle
+	}
+	if obstacle := sp.obstacle(sh, reason); obstacle != "" {
+		return obstacle
+	}
+	if err := sp.maySplit(sh.ID); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+func explainSplitOf(ps *pass, at int) {
+	sp := newSplitter(ps)
+	sp.sayIfOff()
+	if v := ps.StoreSplitVerdict(&cluster.ShardInfo{}, at); v.Filter != "" {
+		ps.say("its shards do not split now: %s", v.Why)
+		return
+	}
+	ps.say("its shards may split: it has %s, and split.max-replicas is %d", plural.Of(ps.Accounts[at].Replicas, "replica"), ps.Rules.SplitMaxReplicas)
+}
+
+// findUnsplit reports shards that should split and will not by themselves. They serve all the
+// same, so these are notices.
+func (ps *pass) findUnsplit() []cluster.Issue {
+	sp := newSplitter(ps)
+	first, count := map[string]cluster.Issue{}, map[string]int{}
+	for i := range ps.Shards {
+		issue, found := sp.unsplit(&ps.Shards[i])
+		if !found {
+			continue
+		}
+		if count[issue.Kind] == 0 {
+			first[issue.Kind] = issue
+		}
+		count[issue.Kind]++
+	}
+	var all []cluster.Issue
+	for _, kind := range pdpb.SplitNotices() {
+		issue, found := first[kind]
+		if !found {
+			continue
+		}
+		issue.Notice = true
+		if more := count[kind] - 1; more > 0 {
+			issue.What += fmt.Sprintf(" (and %s)", plural.Of(more, "more shard"))
+		}
+		all = append(all, issue)
+	}
+	return all
+}
+
+// unsplit returns the lasting cause for which a shard does not split, if it should.
+func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool) {
+	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !sp.spreads(sh)) {
+		return cluster.Issue{}, false
+	}
+	notice := func(kind, cause, todo string) (cluster.Issue, bool) {
+		what := fmt.Sprintf("shard %v has %s and does not split: %s", sh.ID, humanize.IBytes(sh.Bytes), cause)
+		return cluster.Issue{Kind: kind, What: what, Todo: todo}, true
+	}
+	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
+	switch room, full := sp.SplitRoomVerdict(sh); {
+	case lopsided(sh) && !sp.spreads(sh):
+		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags")
+	case !sp.Rules.SplitAuto:
+		return notice(pdpb.NoticeSplitOff, "split.auto is off", "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
+	case full:
+		return notice(pdpb.NoticeSplitNeedsStores, fmt.Sprintf("store %v: %s", room.Store, room.Why), "add stores")
+	case sp.scanObstacle() != "":
+		return notice(pdpb.NoticeSplitUnderScans, sp.scanObstacle(), "give the scans a prefix with a whole {tag}, or accept the cost: "+byHand)
+	case sh.Split.Failures >= failuresShown:
+		cause := fmt.Sprintf("%d attempts were given up, the last because %s", sh.Split.Failures, sh.Split.Failure)
+		return notice(pdpb.NoticeSplitFailing, cause, "remove the cause; "+byHand+" tries again at once")
+	}
+	return cluster.Issue{}, false
+}

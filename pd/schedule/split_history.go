@@ -1,0 +1,141 @@
+package schedule
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/placement"
+)
+
+// scanWindows is for how many windows (split.window) scans are remembered: a day by default, so
+// that a nightly job counts.
+const scanWindows = 144
+
+// History is what the split scheduler remembers of earlier cluster snapshots: a split cannot be
+// undone, so one moment does not justify it. It lasts for a term. A new leading driver therefore
+// observes for one window before it splits anything.
+//
+// The zero value is empty. It is owned by the caller of Observe.
+type History struct {
+	began, last time.Time
+	// windows holds the cluster's requests, the latest last.
+	windows []window
+	stores  map[ident.StoreID]storeHistory
+	// busySince is since when each shard has served split.spread-rate without a break.
+	busySince map[ident.ShardID]time.Time
+}
+
+// window counts the requests that stores served from a moment on, and how many of them were the
+// first pages of scans over all shards.
+type window struct {
+	began                time.Time
+	requests, firstPages float64
+}
+
+// storeHistory holds a store's latest counters, and when it last refused a request for overload.
+type storeHistory struct {
+	firstPages, overloads uint64
+	overloadedAt          time.Time
+}
+
+// Observe adds a cluster snapshot. It should be called about once a second.
+func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
+	if h.began.IsZero() {
+		h.began, h.last = snap.At, snap.At
+		h.stores = map[ident.StoreID]storeHistory{}
+	}
+	current := h.currentWindow(snap.At, rules.SplitWindow)
+	current.firstPages += float64(h.observeStores(snap))
+	current.requests += h.observeShards(snap, rules) * snap.At.Sub(h.last).Seconds()
+	h.last = snap.At
+}
+
+func (h *History) currentWindow(now time.Time, length time.Duration) *window {
+	h.windows = slices.DeleteFunc(h.windows, func(w window) bool { return now.Sub(w.began) > scanWindows*length })
+	if n := len(h.windows); n == 0 || now.Sub(h.windows[n-1].began) >= length {
+		h.windows = append(h.windows, window{began: now})
+	}
+	return &h.windows[len(h.windows)-1]
+}
+
+// observeStores returns the first pages served since the last call.
+func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
+	for i := range snap.Stores {
+		s := &snap.Stores[i]
+		if s.Absent {
+			continue
+		}
+		before, known := h.stores[s.ID]
+		next := storeHistory{s.FirstPages, s.Overloads, before.overloadedAt}
+		if known {
+			firstPages += increase(before.firstPages, s.FirstPages)
+			if increase(before.overloads, s.Overloads) > 0 {
+				next.overloadedAt = snap.At
+			}
+		}
+		h.stores[s.ID] = next
+	}
+	return firstPages
+}
+
+// increase is the growth of a counter that starts again at zero with its process.
+func increase(before, now uint64) uint64 {
+	if now < before {
+		return now
+	}
+	return now - before
+}
+
+// observeShards returns the cluster's requests per second.
+func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (rate float64) {
+	busy := map[ident.ShardID]time.Time{}
+	for i := range snap.Shards {
+		sh := &snap.Shards[i]
+		rate += sh.Heat()
+		if sh.Heat() < rules.SplitSpreadRate {
+			continue
+		}
+		since, known := h.busySince[sh.ID]
+		if !known {
+			since = snap.At
+		}
+		busy[sh.ID] = since
+	}
+	h.busySince = busy
+	return rate
+}
+
+// observedFor is how far back the history reaches.
+func (h *History) observedFor() time.Duration { return h.last.Sub(h.began) }
+
+// busyFor is how long a shard has served split.spread-rate.
+func (h *History) busyFor(shard ident.ShardID) time.Duration {
+	if since, busy := h.busySince[shard]; busy {
+		return h.last.Sub(since)
+	}
+	return 0
+}
+
+// overloadedWithin reports whether a store refused a request for overload lately.
+func (h *History) overloadedWithin(store ident.StoreID, d time.Duration) bool {
+	at := h.stores[store].overloadedAt
+	return !at.IsZero() && h.last.Sub(at) < d
+}
+
+// scans returns the share of first pages in all requests, their number per second, and the time
+// over which both were measured.
+func (h *History) scans() (share, rate float64, over time.Duration) {
+	var requests, firstPages float64
+	for _, w := range h.windows {
+		requests += w.requests
+		firstPages += w.firstPages
+	}
+	if firstPages == 0 {
+		return 0, 0, 0
+	}
+	over = max(time.Second, h.last.Sub(h.windows[0].began))
+	// Followers serve stale scans, and only leaders count requests.
+	return firstPages / max(requests, firstPages), firstPages / over.Seconds(), over
+}

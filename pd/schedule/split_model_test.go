@@ -1,0 +1,97 @@
+package schedule
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+)
+
+// mSplits is the model's part in splits.
+type mSplits struct {
+	history   History
+	lastShard ident.ShardID
+	// refusal is the answer of MaySplit. failure, if set, makes each attempt void.
+	refusal error
+	failure string
+	// firstPages and overloads are added to the counters of store 1 each second.
+	firstPages, overloads uint64
+	// attempts are the times at which splits began.
+	attempts []time.Time
+}
+
+func (m *model) shard(id ident.ShardID) *mShard {
+	return m.shards[slices.IndexFunc(m.shards, func(sh *mShard) bool { return sh.ID == id })]
+}
+
+func (m *model) splitting() (n int) {
+	for _, sh := range m.shards {
+		if sh.Split.Running {
+			n++
+		}
+	}
+	return n
+}
+
+// split advances the running splits and begins new ones.
+func (m *model) split(snap *cluster.Snapshot) {
+	for _, sh := range slices.Clone(m.shards) {
+		if sh.Split.Running {
+			m.copyShard(snap, sh)
+		}
+	}
+	m.stores[0].FirstPages += m.firstPages
+	m.stores[0].Overloads += m.overloads
+	m.history.Observe(snap, m.rules)
+	for _, s := range Splits(m.input(snap)) {
+		sh := m.shard(s.Shard)
+		m.checkSplit(sh)
+		sh.Split.Running, sh.toCopy, sh.Blocked = true, sh.Bytes, "it is being split"
+		m.attempts = append(m.attempts, m.now)
+	}
+}
+
+// checkSplit faults a split that competes with another operation for a shard or a store.
+func (m *model) checkSplit(sh *mShard) {
+	if m.controller.On(sh.ID) != nil || len(sh.hosts) != len(sh.Peers) {
+		m.fault("shard %v splits while its members change", sh.ID)
+	}
+	for _, other := range m.shards {
+		op := m.controller.On(other.ID)
+		for _, store := range sh.hosts {
+			copies := other.Split.Running && other.Peer(store) != nil
+			receives := op != nil && op.Wants(store) && other.Peer(store) == nil
+			if copies || receives {
+				m.fault("shard %v splits while store %v copies shard %v", sh.ID, store, other.ID)
+			}
+		}
+	}
+}
+
+func (m *model) copyShard(snap *cluster.Snapshot, sh *mShard) {
+	sh.toCopy -= min(sh.toCopy, m.bytesPerTick)
+	switch {
+	case m.failure != "" || slices.ContainsFunc(sh.hosts, func(s ident.StoreID) bool { return snap.Store(s).Gone() }):
+		sh.Blocked = ""
+		sh.Split.Running, sh.Split.Failure, sh.Split.FailedAt = false, m.failure, m.now
+		sh.Split.Failures++
+	case sh.toCopy == 0 && sh.all(m):
+		m.replaceByChildren(sh)
+	}
+}
+
+func (m *model) replaceByChildren(parent *mShard) {
+	var on []int
+	for _, store := range parent.hosts {
+		on = append(on, int(store))
+	}
+	half := (parent.Bytes - parent.oneTag) / 2
+	first, second := m.addShard(half+parent.oneTag, on...), m.addShard(half, on...)
+	first.oneTag = parent.oneTag
+	for _, child := range []*mShard{first, second} {
+		child.Writes = parent.Writes / 2
+		child.Split = cluster.SplitInfo{Hashes: parent.Split.Hashes / 2, ParentBytes: parent.Bytes, SiblingBytes: parent.Bytes - child.Bytes}
+	}
+	m.shards = slices.DeleteFunc(m.shards, func(sh *mShard) bool { return sh == parent })
+}
