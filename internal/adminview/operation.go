@@ -32,8 +32,10 @@ type Operation struct {
 	BytesTotal uint64   `json:"bytes_total"`
 	BytesRate  uint64   `json:"bytes_per_second"`
 	LeftMs     uint64   `json:"left_ms"`
-	Statement  []string `json:"statement,omitempty"`
-	DryRun     bool     `json:"dry_run,omitempty"`
+	// Children is set for a split: the shards that replace this one.
+	Children  []uint64 `json:"children,omitempty"`
+	Statement []string `json:"statement,omitempty"`
+	DryRun    bool     `json:"dry_run,omitempty"`
 
 	Took time.Duration `json:"-"`
 }
@@ -79,7 +81,7 @@ func OperationOf(op *pdpb.Operator) Operation {
 	v := Operation{
 		Number: op.Number, Shard: op.Shard, By: op.By, Why: op.Why, From: op.From, To: op.To, Steps: list(op.Steps),
 		Step: op.Step, Waits: op.Waits, Began: Clock(op.BeganMs), Ended: Clock(op.EndedMs), Outcome: op.Outcome,
-		BytesDone: op.BytesDone, BytesTotal: op.BytesTotal, BytesRate: op.BytesRate, LeftMs: op.LeftMs,
+		BytesDone: op.BytesDone, BytesTotal: op.BytesTotal, BytesRate: op.BytesRate, LeftMs: op.LeftMs, Children: op.Children,
 	}
 	if op.EndedMs > 0 {
 		v.Took = time.Duration(op.EndedMs-op.BeganMs) * time.Millisecond

@@ -23,6 +23,9 @@ type Shard struct {
 	Bytes    uint64    `json:"bytes"`
 	Outage   string    `json:"outage,omitempty"` // why it is down
 	Replicas []Replica `json:"replicas"`
+	// Parent is the shard whose split created this one.
+	Parent uint64 `json:"parent,omitempty"`
+	Split  *Split `json:"split,omitempty"`
 }
 
 // Replica is the last report of a replica.
@@ -71,6 +74,8 @@ func ShardOf(s *pdpb.ShardStatus) Shard {
 		RaftTerm:    TermOf(s.GetRoute().GetTerm()),
 		Outage:      s.GetOutage(),
 		Replicas:    []Replica{},
+		Parent:      s.GetShard().GetParent(),
+		Split:       splitOf(s),
 	}
 	roles := make(map[uint64]metapb.PeerRole)
 	for _, p := range s.GetRoute().GetPeers() {

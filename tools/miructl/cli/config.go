@@ -45,11 +45,13 @@ func newConfigSet(e *env) *cobra.Command {
 		Use: "set NAME VALUE", Short: "Change a setting; an empty VALUE means the default", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &pdpb.SetConfigRequest{Name: args[0], Value: args[1]}
-			if n, _ := strconv.Atoi(req.Value); req.Name == "placement.replicas" && n == 1 && !dry && !yes {
-				if err := confirmRisk(cmd, "With one replica, the loss of any store loses its keys.", "keep one replica"); err != nil {
+			consequence, words := riskOf(req)
+			if consequence != "" && !dry && !yes {
+				if err := confirmRisk(cmd, consequence, words); err != nil {
 					return err
 				}
 			}
+			req.Confirmed = consequence != ""
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if dry {
 					return e.planSetting(ctx, cmd, pd, req)
@@ -66,8 +68,19 @@ func newConfigSet(e *env) *cobra.Command {
 		},
 	}
 	set.Flags().BoolVar(&dry, "dry-run", false, "only show what would move, and the balance before and after")
-	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1")
+	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1, or split.auto to on")
 	return set
+}
+
+// riskOf returns the consequence of a change that needs a confirmation, and the words to type.
+func riskOf(req *pdpb.SetConfigRequest) (consequence, words string) {
+	switch n, _ := strconv.Atoi(req.Value); {
+	case req.Name == "placement.replicas" && n == 1:
+		return "With one replica, the loss of any store loses its keys.", "keep one replica"
+	case req.Name == "split.auto" && req.Value == "on":
+		return pdpb.SplitConsequence + "\nSplits cannot be undone.", "split automatically"
+	}
+	return "", ""
 }
 
 // planSetting shows what would move under a setting.

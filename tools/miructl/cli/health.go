@@ -59,5 +59,8 @@ func (v healthView) show(out io.Writer) {
 	}
 	for _, n := range v.Notices {
 		fmt.Fprintln(out, "note: "+n.What)
+		if n.Todo != "" {
+			fmt.Fprintln(out, "  advice: "+n.Todo)
+		}
 	}
 }

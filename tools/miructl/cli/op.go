@@ -66,6 +66,13 @@ func cancelOp(e *env) *cobra.Command {
 				if err := pd.Placement().CancelOperator(ctx, req); err != nil {
 					return e.explain(err)
 				}
+				after, err := pd.Placement().ListOperators(ctx, 0)
+				if err != nil {
+					return e.explain(err)
+				}
+				if racing := cancelledSplit(after.Running, req); racing != "" {
+					return e.showStatement(cmd, racing)
+				}
 				if shard != 0 {
 					return e.showStatement(cmd, fmt.Sprintf("the change of shard %d is cancelled", shard))
 				}
@@ -191,7 +198,11 @@ func (v operatorView) bytesText() string {
 
 // progress describes an operation's progress in one line.
 func (v operatorView) progress() string {
-	line := fmt.Sprintf("operation %d, shard %d (%s): %s", v.Number, v.Shard, v.Why, v.stepText())
+	return fmt.Sprintf("operation %d, shard %d (%s): %s", v.Number, v.Shard, v.Why, v.stepAndBytesText())
+}
+
+func (v operatorView) stepAndBytesText() string {
+	line := v.stepText()
 	if copied := v.bytesText(); copied != "" {
 		line += ", " + copied
 	}
@@ -211,6 +222,10 @@ func (v operatorView) show(out io.Writer) {
 		what = "would be done"
 	}
 	fmt.Fprintf(out, "%s, shard %d from %s to %s:\n", what, v.Shard, v.From, v.To)
+	v.showSteps(out)
+}
+
+func (v operatorView) showSteps(out io.Writer) {
 	for i, s := range v.Steps {
 		fmt.Fprintf(out, "  %d. %s\n", i+1, s)
 	}

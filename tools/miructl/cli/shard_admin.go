@@ -131,16 +131,21 @@ func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Clie
 	}
 }
 
+// sayChanges returns a function that prints a line unless it repeats the previous one.
+func sayChanges(out io.Writer) func(line string) {
+	var shown string
+	return func(line string) {
+		if line != shown {
+			shown = line
+			fmt.Fprintln(out, line)
+		}
+	}
+}
+
 // awaitOperator shows the progress of a shard's change until it ends. A new leader of the
 // placement drivers continues the change under another number.
 func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
-	var shown string
-	say := func(now string) {
-		if now != shown {
-			shown = now
-			fmt.Fprintln(cmd.ErrOrStderr(), now)
-		}
-	}
+	say := sayChanges(cmd.ErrOrStderr())
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().ListOperators(ctx, historyShown)
 		if err != nil {

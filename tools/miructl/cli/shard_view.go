@@ -3,12 +3,14 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -20,9 +22,12 @@ type shardsView struct {
 type shardView struct {
 	adminview.Shard
 	hashes partition.Range
+	record *metapb.Shard
 }
 
-func viewShard(s *pdpb.ShardStatus) shardView { return shardView{adminview.ShardOf(s), hashesOf(s)} }
+func viewShard(s *pdpb.ShardStatus) shardView {
+	return shardView{adminview.ShardOf(s), hashesOf(s), s.GetShard()}
+}
 
 func viewShards(all []*pdpb.ShardStatus) shardsView {
 	v := shardsView{Shards: []shardView{}}
@@ -52,7 +57,14 @@ func (v shardsView) show(out io.Writer) {
 			s.ID, s.RangeFirst + "-" + s.RangeLast, s.leaderText(), s.othersText(), s.TermInGeneration, s.Generation, s.Keys, bytesText(s.Bytes),
 		})
 	}
-	grid(out, table.Row{"id", "hashes", "leader", "others", "term", "gen", "keys", "size"}, rows, "id", "term", "gen", "keys", "size")
+	header := table.Row{"id", "hashes", "leader", "others", "term", "gen", "keys", "size"}
+	if slices.ContainsFunc(v.Shards, func(s shardView) bool { return s.splitCell() != "" }) {
+		header = append(header, "splitting")
+		for i, s := range v.Shards {
+			rows[i] = append(rows[i], s.splitCell())
+		}
+	}
+	grid(out, header, rows, "id", "term", "gen", "keys", "size")
 }
 
 func (s shardView) leaderText() string {
@@ -85,6 +97,10 @@ func (s shardView) othersText() string {
 func (s shardView) show(out io.Writer) {
 	r := s.RangeFirst + "-" + s.RangeLast
 	fmt.Fprintf(out, "shard %d: hashes %s (%s of the space), generation %d, version %d\n", s.ID, r, s.share(), s.Generation, s.Version)
+	s.showSplits(out)
+	if !s.record.Serves() {
+		return
+	}
 	fmt.Fprintf(out, "leader %s, term %d, %s, %s\n\n", s.leaderText(), s.TermInGeneration, plural.Of(s.Keys, "key"), bytesText(s.Bytes))
 	if s.Outage != "" {
 		fmt.Fprintf(out, "! down: %s\n\n", s.Outage)

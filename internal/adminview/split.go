@@ -1,0 +1,42 @@
+package adminview
+
+import "github.com/miruvor/miruvor/proto/pdpb"
+
+// Split is the latest attempt to split a shard.
+type Split struct {
+	// State is building, ready, ended, done or void. The children serve from ended on.
+	State     string   `json:"state"`
+	Attempt   uint64   `json:"attempt"`
+	Children  []uint64 `json:"children"`
+	Operation uint64   `json:"operation"`
+	By        string   `json:"by"`
+	Why       string   `json:"why"`
+	Began     string   `json:"began,omitempty"`
+	Ended     string   `json:"ended,omitempty"`
+	// Reason says why the attempt is void, or is being cancelled.
+	Reason string `json:"reason,omitempty"`
+
+	// The progress of a running split, as in Operation.
+	Steps      []string `json:"steps,omitempty"`
+	Step       uint32   `json:"step,omitempty"`
+	Waits      string   `json:"waits,omitempty"`
+	BytesDone  uint64   `json:"bytes_done,omitempty"`
+	BytesTotal uint64   `json:"bytes_total,omitempty"`
+	BytesRate  uint64   `json:"bytes_per_second,omitempty"`
+	LeftMs     uint64   `json:"left_ms,omitempty"`
+}
+
+// splitOf returns nil for a shard that no split was begun for.
+func splitOf(s *pdpb.ShardStatus) *Split {
+	record, progress := s.GetShard().GetSplit(), s.GetSplit()
+	if record == nil {
+		return nil
+	}
+	return &Split{
+		State: enumText(record.State.String(), "SPLIT_STATE_"), Attempt: record.Attempt, Children: record.ChildIDs(),
+		Operation: record.Operation, By: record.By, Why: record.Why,
+		Began: Clock(record.BeganMs), Ended: Clock(record.EndedMs), Reason: record.CancelReason,
+		Steps: progress.GetSteps(), Step: progress.GetStep(), Waits: progress.GetWaits(),
+		BytesDone: progress.GetBytesDone(), BytesTotal: progress.GetBytesTotal(), BytesRate: progress.GetBytesRate(), LeftMs: progress.GetLeftMs(),
+	}
+}
