@@ -111,7 +111,7 @@ clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
 
 ##@ Check the source
-.PHONY: fmt proto lint lint-go lint-cpp lint-proto lint-compat lint-examples lint-reference interfaces reference build-nocgo ci retest-tools
+.PHONY: fmt proto lint lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console interfaces reference build-nocgo ci retest-tools
 
 fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 	$(GOLANGCI) fmt
@@ -119,7 +119,7 @@ fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 proto: $(BUF) ## Generate the Go code of the .proto files.
 	cd proto && PATH="$(TOOLS):$$PATH" buf generate
 
-lint: lint-go lint-cpp lint-proto lint-compat lint-examples lint-reference ## Check style, correctness, generated files and compatibility with the releases.
+lint: lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference ## Check style, correctness, generated files and compatibility with the releases.
 
 lint-go: deps $(GOLANGCI)
 	$(WITH_ROCKSDB) $(GOLANGCI) run
@@ -140,6 +140,12 @@ lint-compat: build $(BUF) $(APIDIFF)
 lint-examples:
 	scripts/lint-examples
 
+lint-console:
+	scripts/console lint
+
+console: ## Format the console's page, and build it into router/console/static; needs Node.js.
+	scripts/console build
+
 lint-reference: build $(BUF)
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/e2e
 
@@ -159,7 +165,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e scenarios memory-limit two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) ./...
@@ -183,6 +189,9 @@ fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 
 e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 1 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' ./tools/...
+
+console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
+	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps, a store is slow.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e

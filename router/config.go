@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/router/routes"
 )
@@ -62,6 +63,9 @@ type Config struct {
 	HTTPMaxClients int
 	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. By memory, or 256 MiB.
 	HTTPMaxBodyBytes int64
+	// NoConsole turns off the console at /console/ of HTTPAddr.
+	NoConsole bool
+	Console   console.Options
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
 	// MetricsReach says from where metrics and profiles can be read.
@@ -188,6 +192,9 @@ func (c Config) validate() error {
 	}
 	if c.StreamsPerStore < 1 || c.StreamsPerStore > 4 {
 		return fmt.Errorf("--streams-per-store is %d: give 1 to 4", c.StreamsPerStore)
+	}
+	if err := c.Console.Check(); err != nil {
+		return err
 	}
 	if c.RedisAddr == Off {
 		return nil

@@ -19,6 +19,7 @@
 //	gRPC idle time, the server's own pings        frontend.go
 //	gRPC message size, windows, clients' pings    internal/callstream/config.go
 //	what the Redis or HTTP listener is given      redis.go, http.go
+//	the console in the browser                    console.go, package console
 //	unary calls and their deadlines; Stream       kv.go; stream.go
 //	the default timeout; the longest              config.go and its flag; dispatch/dispatcher.go
 //	BatchGet; DeleteRange                         batchget.go; deleterange.go

@@ -22,7 +22,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	f, err := rest.Listen(r.config.HTTPAddr, rest.Config{
 		KV: httpStore{s}, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
-		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections,
+		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(s, registry),
 	})
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
+	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/pubsub"
@@ -51,10 +52,11 @@ type Router struct {
 	load        *load.Service
 
 	grpc      *grpcFrontend
-	redis     *redis       // nil if disabled
-	mesh      *pubsub.Mesh // nil without redis
-	http      *rest.Server // nil if disabled
-	frontends []frontend   // all enabled ones
+	redis     *redis           // nil if disabled
+	mesh      *pubsub.Mesh     // nil without redis
+	http      *rest.Server     // nil if disabled
+	console   *console.Console // nil if disabled
+	frontends []frontend       // all enabled ones
 	telemetry *telemetry.Server
 	leaving   chan struct{} // closed when Run's context ends
 	stopping  chan struct{} // closed when new requests are turned away
@@ -123,6 +125,12 @@ func (r *Router) Run(ctx context.Context) error {
 		r.recorder.Run(ctx)
 		return nil
 	})
+	if r.console != nil {
+		g.Go(func() error {
+			r.console.Run(ctx)
+			return nil
+		})
+	}
 	g.Go(func() error { return r.attach(ctx) })
 	g.Go(func() error {
 		<-ctx.Done()

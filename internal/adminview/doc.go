@@ -10,5 +10,6 @@
 //	what an issue means for clients             impact.go
 //	the summary; its level and fixed settings   cluster.go; level.go, settled.go
 //	a store; a shard; an operation; `why`       store.go; shard.go; operation.go; why.go
+//	rates of shards; an operation's effect      hot.go; change.go
 //	the text of an issue                        package pd
 package adminview

@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/optimistic", "router/pubsub", "router/dispatch", "router/parts", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/script", "router/client",
+		"router/optimistic", "router/pubsub", "router/dispatch", "router/parts", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/console", "router/script", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -37,6 +37,7 @@ var neighbours = map[string][]string{
 	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
+	"router/console":  {"router/guard", "router/rest", "pd/client"},
 	"router/dispatch": {"router/backend", "router/guard", "router/load", "router/parts", "router/routes"},
 	"router/load":     {"router/guard", "router/routes"},
 	"router/parts":    {"router/routes"},

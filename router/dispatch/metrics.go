@@ -13,6 +13,7 @@ import (
 // costs more than the counting.
 type metrics struct {
 	requests *prometheus.CounterVec
+	seconds  *prometheus.HistogramVec
 	retries  *prometheus.CounterVec
 	slow     prometheus.Counter
 	stages   [3]prometheus.Observer // router, wire, store
@@ -51,15 +52,20 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	for i, stage := range []string{"router", "wire", "store"} {
 		m.stages[i] = stages.WithLabelValues(stage)
 	}
-	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+	m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "miruvor_router_request_seconds", Help: "Time from a request's arrival to its answer, retries included.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 	}, []string{"call"})
 	for _, call := range request.Names() {
-		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), seconds.WithLabelValues(call)}
+		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), m.seconds.WithLabelValues(call)}
 	}
-	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, stages, seconds)
+	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, stages, m.seconds)
 	return m
+}
+
+// RequestMetrics returns the counts and latencies of requests, for a second registry.
+func (d *Dispatcher) RequestMetrics() []prometheus.Collector {
+	return []prometheus.Collector{d.metrics.requests, d.metrics.seconds}
 }
 
 // register creates the metrics of admission.

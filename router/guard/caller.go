@@ -221,14 +221,16 @@ func (c *Caller) AuditRefusal(action, cause string) {
 
 // Audit records an administrative action of a user; err is its failure, if any.
 func (c *Caller) Audit(action, target string, err error) {
-	e := access.Event{Action: action, Target: target, Outcome: access.Done}
-	if err != nil {
-		e.Outcome = access.Failed
-		e.Cause = err.Error()
-	}
 	if v := c.current(); v.name != "" {
-		c.record(v, e)
+		c.record(v, actionEvent(action, target, err))
 	}
+}
+
+func actionEvent(action, target string, err error) access.Event {
+	if err != nil {
+		return access.Event{Action: action, Target: target, Outcome: access.Failed, Cause: err.Error()}
+	}
+	return access.Event{Action: action, Target: target, Outcome: access.Done}
 }
 
 func (c *Caller) record(v *view, e access.Event) {

@@ -13,6 +13,7 @@
 //	which writes also need the right to read        rights.go (reveals)
 //	rights for scans; for channels                  span.go; rights.go
 //	login, logout; credentials or certificate       caller.go
+//	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go
 //	the cost of password hashes; how many may wait  internal/access/secret.go; authenticator.go there
 //	quotas of requests and bytes; of keys           rates.go; keys.go

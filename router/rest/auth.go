@@ -16,9 +16,7 @@ func (h *handler) authenticated(route route) route {
 	serve := route.serve
 	action := route.method + " " + route.pattern // the path may hold a value
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
-		caller := h.config.Guard.NewCaller("http", remoteAddr{r})
-		load.AttachCaller(r.Context().Value(http.LocalAddrContextKey), caller)
-		caller.Present(r.TLS, r.Header.Get("Authorization"))
+		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
 			refuse(w, d)
 			return
@@ -26,6 +24,13 @@ func (h *handler) authenticated(route route) route {
 		serve(w, r.WithContext(guard.With(r.Context(), caller)))
 	}
 	return route
+}
+
+func (h *handler) newCaller(listener string, r *http.Request, authorization string) *guard.Caller {
+	caller := h.config.Guard.NewCaller(listener, remoteAddr{r})
+	load.AttachCaller(r.Context().Value(http.LocalAddrContextKey), caller)
+	caller.Present(r.TLS, authorization)
+	return caller
 }
 
 type remoteAddr struct{ request *http.Request }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -37,6 +38,8 @@ type Config struct {
 	Guard *guard.Guard
 	// Connections lists the connections for operators. It may be nil.
 	Connections *load.Connections
+	// Console returns the handler of ConsolePath. Nil: there is no console.
+	Console func(Host) http.Handler
 	// TLS secures connections; nil: they are not encrypted.
 	TLS *tls.Config
 	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may

@@ -23,5 +23,6 @@
 //	how a body is read; its encoding and digest  body.go; content.go
 //	how JSON is parsed; written                  decode.go; text.go, encode.go
 //	the form of an error; its status             errors.go; proto/kvpb
+//	what the console gets from this server       console.go
 //	authentication; a metric                     auth.go; meter.go
 package rest

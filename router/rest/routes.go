@@ -58,6 +58,7 @@ func newHandler(c Config) (*handler, error) {
 	for _, r := range append(h.routes(), h.originalRoutes()...) {
 		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(h.authenticated(r), c.WriteTimeout))
 	}
+	h.mountConsole()
 	return h, nil
 }
 

@@ -1,17 +1,15 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -60,62 +58,12 @@ func (e *env) listShards(ctx context.Context) (shards []*pdpb.ShardStatus, err e
 	return shards, err
 }
 
-type hotView struct {
-	Shards []trafficView `json:"shards"`
-	Stores []trafficView `json:"stores"`
-}
-
-// trafficView is what a shard or a store serves as leader, per second.
-type trafficView struct {
-	ID     uint64  `json:"id"`
-	Leader uint64  `json:"leader_store,omitempty"`
-	Reads  float64 `json:"reads_per_second"`
-	Writes float64 `json:"writes_per_second"`
-}
-
-func (t trafficView) sum() float64 { return t.Reads + t.Writes }
+type hotView adminview.Hot
 
 func viewHot(before, after []*pdpb.ShardStatus, took time.Duration, limit int) hotView {
-	v := hotView{Shards: []trafficView{}, Stores: []trafficView{}}
-	then := map[uint64]*pdpb.ReplicaReport{}
-	for _, s := range before {
-		then[s.Shard.Id] = leaderReport(s)
-	}
-	stores := map[uint64]*trafficView{}
-	for _, s := range after {
-		was, is := then[s.Shard.Id], leaderReport(s)
-		if is == nil || was.GetPeer() != is.Peer || is.ReadsServed < was.ReadsServed || is.WritesServed < was.WritesServed {
-			continue // a leader change or a restart reset the counters
-		}
-		t := trafficView{
-			ID: s.Shard.Id, Leader: uint64(ident.PeerID(is.Peer).Store()),
-			Reads:  float64(is.ReadsServed-was.ReadsServed) / took.Seconds(),
-			Writes: float64(is.WritesServed-was.WritesServed) / took.Seconds(),
-		}
-		v.Shards = append(v.Shards, t)
-		if stores[t.Leader] == nil {
-			stores[t.Leader] = &trafficView{ID: t.Leader}
-		}
-		stores[t.Leader].Reads += t.Reads
-		stores[t.Leader].Writes += t.Writes
-	}
-	for _, t := range stores {
-		v.Stores = append(v.Stores, *t)
-	}
-	hottest := func(a, b trafficView) int { return cmp.Or(cmp.Compare(b.sum(), a.sum()), cmp.Compare(a.ID, b.ID)) }
-	slices.SortFunc(v.Shards, hottest)
-	slices.SortFunc(v.Stores, hottest)
+	v := adminview.HotOf(adminview.ServedOf(before), adminview.ServedOf(after), took)
 	v.Shards = v.Shards[:min(limit, len(v.Shards))]
-	return v
-}
-
-func leaderReport(s *pdpb.ShardStatus) *pdpb.ReplicaReport {
-	for _, r := range s.Replicas {
-		if leader := s.GetRoute().GetLeader(); leader != 0 && r.GetReport().GetPeer() == leader {
-			return r.Report
-		}
-	}
-	return nil
+	return hotView(v)
 }
 
 func (v hotView) show(out io.Writer) {

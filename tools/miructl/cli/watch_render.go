@@ -55,7 +55,7 @@ func (s *snapshot) renderStores(stores []storeView, width int) string {
 
 // storeTable gives the store with the most replicas a bar of the given length.
 func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
-	traffic := map[uint64]trafficView{}
+	traffic := map[uint64]adminview.Traffic{}
 	for _, t := range s.hot.Stores {
 		traffic[t.ID] = t
 	}

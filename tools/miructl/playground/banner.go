@@ -23,6 +23,7 @@ func (p *Playground) banner(took time.Duration) {
 		data = "from an earlier run, kept"
 	}
 	p.say("Ready after %.1f s.\n", took.Seconds())
+	p.say("  console            http://%s/console/", p.plan.http())
 	p.say("  gRPC               %s", p.plan.router.addr)
 	p.say("  Redis protocol     %s", p.plan.redis())
 	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.http())

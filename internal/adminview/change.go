@@ -1,0 +1,64 @@
+package adminview
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Change is the main effect of an operation.
+type Change struct {
+	// Kind is "move", "add", "remove" or "transfer"; empty for any other effect.
+	Kind string `json:"kind"`
+	// The stores that lose and gain a replica, or the leadership. Zero means none.
+	From uint64 `json:"from"`
+	To   uint64 `json:"to"`
+}
+
+// Change compares the layouts before and after the operation.
+func (op Operation) Change() Change {
+	from, to := parseLayout(op.From), parseLayout(op.To)
+	lost, gained := from.firstNotIn(to), to.firstNotIn(from)
+	switch {
+	case lost != 0 && gained != 0:
+		return Change{"move", lost, gained}
+	case gained != 0:
+		return Change{"add", 0, gained}
+	case lost != 0:
+		return Change{"remove", lost, 0}
+	case to.leader != 0 && to.leader != from.leader:
+		return Change{"transfer", from.leader, to.leader}
+	}
+	return Change{}
+}
+
+type layout struct {
+	voters []uint64
+	leader uint64
+}
+
+// parseLayout reads a text such as "1 2* 3 (4)", and skips the learners in brackets.
+func parseLayout(text string) layout {
+	var l layout
+	for word := range strings.FieldsSeq(text) {
+		number, leads := strings.CutSuffix(word, "*")
+		store, err := strconv.ParseUint(number, 10, 64)
+		if err != nil {
+			continue
+		}
+		l.voters = append(l.voters, store)
+		if leads {
+			l.leader = store
+		}
+	}
+	return l
+}
+
+func (l layout) firstNotIn(other layout) uint64 {
+	for _, store := range l.voters {
+		if !slices.Contains(other.voters, store) {
+			return store
+		}
+	}
+	return 0
+}

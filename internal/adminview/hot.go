@@ -1,0 +1,76 @@
+package adminview
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Hot is the traffic of shards and stores, the busiest first.
+type Hot struct {
+	Shards []Traffic `json:"shards"`
+	Stores []Traffic `json:"stores"`
+}
+
+// Traffic is what a shard or a store serves as leader, per second.
+type Traffic struct {
+	ID     uint64  `json:"id"`
+	Leader uint64  `json:"leader_store,omitempty"`
+	Reads  float64 `json:"reads_per_second"`
+	Writes float64 `json:"writes_per_second"`
+}
+
+// Served holds the counters of each shard's leader at one time.
+type Served map[uint64]served
+
+type served struct{ peer, reads, writes uint64 }
+
+// ServedOf reads the counters of the shards that have a leader.
+func ServedOf(shards []*pdpb.ShardStatus) Served {
+	all := make(Served, len(shards))
+	for _, s := range shards {
+		for _, replica := range s.Replicas {
+			if r := replica.GetReport(); r.GetPeer() != 0 && r.Peer == s.GetRoute().GetLeader() {
+				all[s.GetShard().GetId()] = served{r.Peer, r.ReadsServed, r.WritesServed}
+			}
+		}
+	}
+	return all
+}
+
+// HotOf returns the traffic between two readings.
+func HotOf(before, after Served, took time.Duration) Hot {
+	v := Hot{Shards: []Traffic{}, Stores: []Traffic{}}
+	stores := map[uint64]*Traffic{}
+	for shard, is := range after {
+		was := before[shard]
+		if was.peer != is.peer || is.reads < was.reads || is.writes < was.writes {
+			continue // a leader change or a restart reset the counters
+		}
+		v.Shards = append(v.Shards, Traffic{
+			ID: shard, Leader: uint64(ident.PeerID(is.peer).Store()),
+			Reads:  float64(is.reads-was.reads) / took.Seconds(),
+			Writes: float64(is.writes-was.writes) / took.Seconds(),
+		})
+	}
+	slices.SortFunc(v.Shards, busiestFirst)
+	for _, t := range v.Shards {
+		if stores[t.Leader] == nil {
+			stores[t.Leader] = &Traffic{ID: t.Leader}
+		}
+		stores[t.Leader].Reads += t.Reads
+		stores[t.Leader].Writes += t.Writes
+	}
+	for _, t := range stores {
+		v.Stores = append(v.Stores, *t)
+	}
+	slices.SortFunc(v.Stores, busiestFirst)
+	return v
+}
+
+func busiestFirst(a, b Traffic) int {
+	return cmp.Or(cmp.Compare(b.Reads+b.Writes, a.Reads+a.Writes), cmp.Compare(a.ID, b.ID))
+}

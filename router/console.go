@@ -1,0 +1,35 @@
+package router
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/router/console"
+	"github.com/miruvor/miruvor/router/rest"
+)
+
+// consoleDriver implements console.Driver.
+type consoleDriver struct {
+	*pd.Client
+	pd.Placement
+}
+
+// openConsole creates the console and returns the value of rest.Config.Console. That is nil if the
+// console is off, or Config.Placement is no client of a placement driver.
+func (r *Router) openConsole(s *server, registry *prometheus.Registry) func(rest.Host) http.Handler {
+	client, ok := r.placement.(*pd.Client)
+	if r.config.NoConsole || !ok {
+		return nil
+	}
+	// The whole registry would read /proc for each sample.
+	requests := prometheus.NewRegistry()
+	requests.MustRegister(s.dispatcher.RequestMetrics()...)
+	r.console = console.New(console.Config{
+		Options: r.config.Console, Driver: consoleDriver{client, client.Placement()}, Load: r.load,
+		Guard: r.guard, Requests: requests, Metrics: registry, Now: time.Now,
+	})
+	return r.console.Handler
+}

@@ -1,0 +1,145 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// actionRequest is the body of an action. Without Confirm the action only returns its plan.
+type actionRequest struct {
+	Shard uint64 `json:"shard,omitempty"`
+	Store uint64 `json:"store,omitempty"`
+	From  uint64 `json:"from,omitempty"`
+	// To is zero to let the placement driver choose.
+	To      uint64 `json:"to,omitempty"`
+	Confirm bool   `json:"confirm,omitempty"`
+}
+
+// plan is what an action would do, or has started.
+type plan struct {
+	// Request has the driver's choices filled in, so that confirming it does what was shown.
+	Request   actionRequest `json:"request"`
+	Statement []string      `json:"statement"`
+	Steps     []string      `json:"steps"`
+}
+
+// act serves an action. The placement driver validates the request.
+func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) func(*call) *kvpb.ErrorDetail {
+	return func(call *call) *kvpb.ErrorDetail {
+		var req actionRequest
+		if d := call.decode(&req); d != nil {
+			return d
+		}
+		if d := c.limit(c.actions); d != nil {
+			return d
+		}
+		p, err := run(call.onBehalf(), req)
+		if req.Confirm {
+			// The driver of an open cluster may not trust the router, and then records only its address.
+			target, _ := json.Marshal(req) // of plain fields
+			call.caller.AuditAction(call.action, string(target), err)
+		}
+		if err != nil {
+			return driverError(err, req.Confirm)
+		}
+		return call.reply(p)
+	}
+}
+
+func (c *Console) transfer(ctx context.Context, req actionRequest) (plan, error) {
+	return c.changeShard(ctx, pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, req)
+}
+
+func (c *Console) move(ctx context.Context, req actionRequest) (plan, error) {
+	return c.changeShard(ctx, pdpb.ShardAction_SHARD_ACTION_MOVE, req)
+}
+
+func (c *Console) changeShard(ctx context.Context, action pdpb.ShardAction, req actionRequest) (plan, error) {
+	resp, err := c.config.Driver.ChangeShard(ctx, &pdpb.ChangeShardRequest{Action: action, Shard: req.Shard, From: req.From, To: req.To, DryRun: !req.Confirm})
+	if err != nil {
+		return plan{}, err
+	}
+	op := adminview.OperationOf(resp.Operator)
+	req.To = cmp.Or(req.To, op.Change().To)
+	return plan{req, append([]string{}, resp.Statement...), op.Steps}, nil
+}
+
+func (c *Console) drain(ctx context.Context, req actionRequest) (plan, error) {
+	return c.steerStore(ctx, pdpb.StoreAction_STORE_ACTION_DRAIN, req)
+}
+
+func (c *Console) undrain(ctx context.Context, req actionRequest) (plan, error) {
+	return c.steerStore(ctx, pdpb.StoreAction_STORE_ACTION_UNDRAIN, req)
+}
+
+func (c *Console) steerStore(ctx context.Context, action pdpb.StoreAction, req actionRequest) (plan, error) {
+	resp, err := c.config.Driver.SteerStore(ctx, &pdpb.SteerStoreRequest{Action: action, Store: req.Store, DryRun: !req.Confirm})
+	return plan{req, append([]string{}, resp.GetStatement()...), []string{}}, err
+}
+
+func (c *Console) whyShard(call *call) *kvpb.ErrorDetail {
+	id, d := call.pathID()
+	if d != nil {
+		return d
+	}
+	return c.why(call, &pdpb.WhyRequest{Shard: id})
+}
+
+func (c *Console) whyStore(call *call) *kvpb.ErrorDetail {
+	id, d := call.pathID()
+	if d != nil {
+		return d
+	}
+	return c.why(call, &pdpb.WhyRequest{Store: id})
+}
+
+func (c *Console) why(call *call, req *pdpb.WhyRequest) *kvpb.ErrorDetail {
+	if d := c.limit(c.explanations); d != nil {
+		return d
+	}
+	resp, err := c.config.Driver.Why(call.onBehalf(), req)
+	if err != nil {
+		return driverError(err, false)
+	}
+	return call.reply(adminview.WhyOf(resp))
+}
+
+func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
+	if calls.AllowN(c.config.Now(), 1) {
+		return nil
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router's console makes at most %d such calls per second to the placement driver: try again", driverCallRate)
+	d.RetryAfterMs = 1000
+	return d
+}
+
+// onBehalf returns a context in which the placement driver sees the caller, not the router. In an
+// open cluster the name is empty, and has no rights if the driver has enabled users meanwhile.
+func (c *call) onBehalf() context.Context {
+	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
+}
+
+// driverError converts a failed call. A change that got no response may have taken effect.
+func driverError(err error, changes bool) *kvpb.ErrorDetail {
+	switch code := status.Code(err); {
+	case code == codes.PermissionDenied, code == codes.Unauthenticated:
+		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", err)
+	case code == codes.Unimplemented:
+		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "%v", err)
+	case pd.Refused(err):
+		return invalid("%v", err)
+	case changes:
+		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE_PASSED, "%v; the change may have started: look at the operations before you repeat it", err)
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", err)
+}

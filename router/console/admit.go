@@ -1,0 +1,128 @@
+package console
+
+import (
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// pageHeader must be in every call. A browser lets another site's page set it only after a CORS
+// preflight, which the router never grants.
+const pageHeader = "X-Miruvor-Console"
+
+// sessionScheme marks a session's token in the Authorization header.
+const sessionScheme = "Session "
+
+const actionsOff = "this router's console changes nothing in the cluster: use miructl, or start the router with --console-actions"
+
+// admit runs the checks that the comment of Console lists, and identifies the caller.
+func (c *Console) admit(call *call, needs audience) *kvpb.ErrorDetail {
+	if d := checkOrigin(call.r); d != nil {
+		return d
+	}
+	if d := c.identify(call); d != nil || needs == forAll {
+		return d
+	}
+	if d := c.authenticate(call); d != nil {
+		return d
+	}
+	switch needs {
+	case forUsers:
+		return nil
+	case forMonitors:
+		return call.caller.AuthorizeMonitor(call.action)
+	default:
+		if !c.config.Actions {
+			return call.deny(actionsOff)
+		}
+		return call.caller.AuthorizeAdmin(call.action)
+	}
+}
+
+// checkOrigin refuses reads as well as writes that another site's page has caused.
+func checkOrigin(r *http.Request) *kvpb.ErrorDetail {
+	sameOrigin := true
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
+		sameOrigin = site == "same-origin"
+	} else if origin := r.Header.Get("Origin"); origin != "" { // browsers send only this over plain HTTP
+		from, err := url.Parse(origin)
+		sameOrigin = err == nil && from.Host == r.Host
+	}
+	if !sameOrigin || r.Header.Get(pageHeader) == "" {
+		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "this API serves only the console's own page: open /console/, or use miructl")
+	}
+	return nil
+}
+
+// identify gives the call a caller with the credentials of its session or its header.
+func (c *Console) identify(call *call) *kvpb.ErrorDetail {
+	call.authorization = call.r.Header.Get("Authorization")
+	if token, ok := strings.CutPrefix(call.authorization, sessionScheme); ok {
+		if call.authorization, ok = c.sessions.use(token); !ok {
+			return kvpb.Detail(kvpb.Reason_REASON_UNAUTHENTICATED, "the session has ended, or belongs to another router: log in again")
+		}
+		call.session = token
+	}
+	call.caller = call.host.NewCaller(call.r, call.authorization)
+	return nil
+}
+
+// authenticate refuses a caller that may not use the console at all.
+func (c *Console) authenticate(call *call) *kvpb.ErrorDetail {
+	if d := call.caller.Authenticate(call.action, ""); d != nil {
+		if d.Reason == kvpb.Reason_REASON_UNAUTHENTICATED {
+			c.sessions.end(call.session)
+		}
+		return d
+	}
+	call.standing = call.caller.Standing()
+	if call.standing.Identified {
+		return nil
+	}
+	if obstacle := c.checkUnidentified(call.r); obstacle != "" {
+		return call.deny(obstacle)
+	}
+	return nil
+}
+
+// checkUnidentified returns why a request is refused if it proves no identity, or "".
+func (c *Console) checkUnidentified(r *http.Request) string {
+	if r.TLS != nil && !tlsconfig.PeerOf(r.TLS).Verified {
+		// The placement driver may require a certificate, and would get the router's.
+		return "in a cluster with TLS the console needs a user or a client certificate: add users (miructl auth enable), or give the browser a certificate"
+	}
+	host := (&url.URL{Host: r.Host}).Hostname()
+	listed := slices.ContainsFunc(c.config.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
+	if listed || isLocal(r, host) {
+		return ""
+	}
+	return "without a login the console serves only browsers on the router's machine, at localhost: " +
+		"add users (miructl auth enable), use an SSH tunnel, or list this host name in the router's --console-hosts"
+}
+
+// proxyHeaders show that the peer relays the request of a client that may be anywhere.
+var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
+
+// isLocal reports whether a request comes from this machine, under a name that no other site can own.
+func isLocal(r *http.Request, host string) bool {
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil || !peer.Addr().IsLoopback() {
+		return false
+	}
+	if slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
+		return false
+	}
+	addr, _ := netip.ParseAddr(host) // a name gives the zero address
+	return addr.IsLoopback() || strings.EqualFold(host, "localhost")
+}
+
+// deny records a refusal that the console has decided, and returns it.
+func (c *call) deny(cause string) *kvpb.ErrorDetail {
+	c.caller.AuditRefusal(c.action, cause)
+	return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause)
+}

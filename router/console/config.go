@@ -1,0 +1,61 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+// Driver is the console's interface to the placement driver; see pd/client.
+type Driver interface {
+	Trouble() error
+	ClusterStatus(ctx context.Context) (*pdpb.ClusterStatusResponse, error)
+	ListStores(ctx context.Context) (*pdpb.ListStoresResponse, error)
+	ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb.ListShardsResponse, error)
+	ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error)
+	Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error)
+	ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error)
+	SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error)
+}
+
+// Config configures a Console. Only Options may be left unset.
+type Config struct {
+	Options
+	Driver Driver
+	Load   loadpb.LoadServer
+	Guard  *guard.Guard
+	// Requests gathers the router's counts and latencies of requests, once a second.
+	Requests prometheus.Gatherer
+	Metrics  prometheus.Registerer
+	Now      func() time.Time
+}
+
+// Options are the operator's choices. The zero value exposes no action.
+type Options struct {
+	// Actions lets administrators change the cluster.
+	Actions bool
+	// Hosts are the names and IP addresses under which browsers on other machines may use the
+	// console without logging in, if the cluster admits such clients.
+	Hosts []string
+}
+
+var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
+
+// Check returns the first invalid option.
+func (o Options) Check() error {
+	for _, host := range o.Hosts {
+		if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
+			return fmt.Errorf("--console-hosts has %q: give host names or IP addresses without scheme, port or wildcard, such as db.example.org", host)
+		}
+	}
+	return nil
+}

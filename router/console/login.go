@@ -1,0 +1,72 @@
+package console
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// sessionView tells the page what to offer. Each call is checked again.
+type sessionView struct {
+	// HasUsers: the cluster requires authentication.
+	HasUsers   bool   `json:"has_users"`
+	NeedsLogin bool   `json:"needs_login"`
+	User       string `json:"user"`
+	MayView    bool   `json:"may_view"`
+	// NoActions is why the caller may not change the cluster; empty if it may.
+	NoActions string `json:"no_actions"`
+}
+
+func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
+	view := sessionView{HasUsers: c.config.Guard.Enabled()}
+	// The first visit is no refusal, and leaves no audit line.
+	view.NeedsLogin = errors.Is(call.caller.Err(), access.ErrNoCredentials)
+	if view.NeedsLogin {
+		return call.reply(view)
+	}
+	if d := c.authenticate(call); d != nil {
+		view.NeedsLogin = view.HasUsers && d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
+		if view.NeedsLogin {
+			return call.reply(view)
+		}
+		return d
+	}
+	view.User = call.standing.User
+	view.MayView = call.standing.Monitors
+	switch {
+	case !c.config.Actions:
+		view.NoActions = actionsOff
+	case !call.standing.Administers:
+		view.NoActions = "changes to the cluster need the role " + access.RoleAdmin
+	}
+	return call.reply(view)
+}
+
+func (c *Console) login(call *call) *kvpb.ErrorDetail {
+	var form struct {
+		User   string `json:"user"`
+		Secret string `json:"secret"`
+	}
+	if d := call.decode(&form); d != nil {
+		return d
+	}
+	if policy := c.config.Guard.Policy(); policy != nil && !policy.Enabled() {
+		return invalid("this cluster has authentication off, so the console has no login")
+	}
+	if form.Secret == "" {
+		return invalid("give a password or a token")
+	}
+	credentials := access.Credentials{User: form.User, Secret: form.Secret}
+	if d := call.caller.Login(call.action, credentials); d != nil {
+		return d
+	}
+	call.caller.AuditAction(call.action, "", nil)
+	c.sessions.end(call.session)
+	return call.reply(map[string]string{"token": c.sessions.begin(call.caller.Name(), credentials.Header())})
+}
+
+func (c *Console) logout(call *call) *kvpb.ErrorDetail {
+	c.sessions.end(call.session)
+	return call.reply(struct{}{})
+}

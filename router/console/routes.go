@@ -1,0 +1,63 @@
+package console
+
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/rest"
+)
+
+const apiPath = rest.ConsolePath + "api/"
+
+// audience is who may call a route. The zero value is the strictest.
+type audience int
+
+const (
+	forAdministrators audience = iota // and only with Options.Actions
+	forMonitors
+	forUsers // the route checks the permissions on keys and connections
+	forAll
+)
+
+// route is one endpoint. If serve returns an error, it has written nothing.
+type route struct {
+	method, path string
+	needs        audience
+	serve        func(*call) *kvpb.ErrorDetail
+}
+
+func (c *Console) routes() []route {
+	return []route{
+		{"GET", "session", forAll, c.describeSession},
+		{"POST", "session", forAll, c.login},
+		{"DELETE", "session", forAll, c.logout},
+
+		{"GET", "cluster", forMonitors, c.cluster},
+		{"GET", "shards/{id}", forMonitors, c.shard},
+		{"GET", "shards/{id}/why", forMonitors, c.whyShard},
+		{"GET", "stores/{id}/why", forMonitors, c.whyStore},
+
+		{"POST", "actions/transfer", forAdministrators, c.act(c.transfer)},
+		{"POST", "actions/move", forAdministrators, c.act(c.move)},
+		{"POST", "actions/drain", forAdministrators, c.act(c.drain)},
+		{"POST", "actions/undrain", forAdministrators, c.act(c.undrain)},
+
+		{"GET", "load", forUsers, c.load},
+		{"GET", "clients", forUsers, c.clients},
+		{"POST", "clients/kill", forAdministrators, c.killClient},
+
+		{"GET", "v1/scan", forUsers, forward},
+		{"POST", "v1/batch", forUsers, forward},
+	}
+}
+
+// forward passes a call to the HTTP API with the caller's own credentials. Keys therefore have
+// the permissions, quotas and limits that they have there.
+func forward(c *call) *kvpb.ErrorDetail {
+	r := c.r.Clone(c.r.Context())
+	r.URL.Path = "/" + strings.TrimPrefix(r.URL.Path, apiPath)
+	r.URL.RawPath = ""
+	r.Header.Set("Authorization", c.authorization)
+	c.host.ServeAPI(c.w, r)
+	return nil
+}

@@ -1,0 +1,111 @@
+package console
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"maps"
+	"sync"
+	"time"
+)
+
+const (
+	maxSessions = 1024
+	// maxUserSessions keeps one user's logins from ending those of the others.
+	maxUserSessions = 16
+	sessionIdle     = 30 * time.Minute
+	sessionLife     = 12 * time.Hour
+)
+
+// sessions lets a browser keep a random token instead of a password. Like a Redis connection, a
+// session holds the credentials, and the guard checks them on each call. So a changed password or
+// a disabled user ends it at once.
+//
+// The token travels in a header. A cookie would also go to every other port of the host, and with
+// requests that other pages cause.
+type sessions struct {
+	now func() time.Time
+
+	mu   sync.Mutex
+	open map[sessionKey]*session
+}
+
+// sessionKey is the hash of a token, so the time of a lookup tells nothing about tokens.
+type sessionKey [sha256.Size]byte
+
+type session struct {
+	user, authorization string
+	began, used         time.Time
+}
+
+func newSessions(now func() time.Time) *sessions {
+	return &sessions{now: now, open: map[sessionKey]*session{}}
+}
+
+// begin returns the token of a new session. At a limit it ends the least recently used one.
+func (s *sessions) begin(user, authorization string) string {
+	token := rand.Text()
+	now := s.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.makeRoom(maxUserSessions, func(other *session) bool { return other.user == user })
+	s.makeRoom(maxSessions, func(*session) bool { return true })
+	s.open[keyOf(token)] = &session{user: user, authorization: authorization, began: now, used: now}
+	return token
+}
+
+// makeRoom leaves fewer than limit sessions that match. It needs s.mu.
+func (s *sessions) makeRoom(limit int, matches func(*session) bool) {
+	var oldest sessionKey
+	n := 0
+	for key, other := range s.open {
+		if !matches(other) {
+			continue
+		}
+		if n == 0 || other.used.Before(s.open[oldest].used) {
+			oldest = key
+		}
+		n++
+	}
+	if n >= limit {
+		delete(s.open, oldest)
+	}
+}
+
+// use returns the Authorization header of a session, and restarts its idle time.
+func (s *sessions) use(token string) (authorization string, ok bool) {
+	now := s.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := s.open[keyOf(token)]
+	if found == nil || found.expired(now) {
+		return "", false
+	}
+	found.used = now
+	return found.authorization, true
+}
+
+func (s *sessions) end(token string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, keyOf(token))
+}
+
+// dropExpired releases the credentials of sessions that can no longer be used.
+func (s *sessions) dropExpired() {
+	now := s.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.open, func(_ sessionKey, one *session) bool { return one.expired(now) })
+}
+
+func (s *sessions) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.open)
+}
+
+func (s *session) expired(now time.Time) bool {
+	return now.Sub(s.used) > sessionIdle || now.Sub(s.began) > sessionLife
+}
+
+func keyOf(token string) sessionKey { return sha256.Sum256([]byte(token)) }

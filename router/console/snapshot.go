@@ -1,0 +1,173 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// snapshotLife is the least time from the end of one fetch to the next. The page asks a second
+	// after its last response, so a single page never gets a snapshot twice.
+	snapshotLife = 900 * time.Millisecond
+	// fetchTimeout leaves room for one attempt at a driver that hangs, and one at another.
+	fetchTimeout = 3 * time.Second
+	// rateWindow smooths the rates of shards: stores report once a second, at their own times.
+	rateWindow = 6 * time.Second
+	minRateWindow = 2 * time.Second
+	// pastOperations is how many finished operations the page lists.
+	pastOperations = 20
+)
+
+// snapshots fetches the state of the cluster when a page asks and the last one is too old. All
+// pages share one fetch and its encoded bytes, so the placement driver's load does not depend on
+// their number. Without pages it has none.
+type snapshots struct {
+	driver  Driver
+	traffic *traffic
+	now     func() time.Time
+
+	fetching singleflight.Group
+	latest   atomic.Pointer[snapshot]
+	counters []countersAt // of rateWindow, oldest first; owned by the running fetch
+}
+
+// snapshot is immutable.
+type snapshot struct {
+	at      time.Time
+	state   *state // the last one that was fetched, or nil
+	encoded compressible
+}
+
+type countersAt struct {
+	at     time.Time
+	served adminview.Served
+}
+
+// document is the response to GET cluster.
+type document struct {
+	NowMs int64 `json:"now_ms"`
+	// NoDriver is set if the fetch failed. State is then the last one known, if any.
+	NoDriver *adminview.Explanation `json:"no_driver,omitempty"`
+	State    *state                 `json:"state,omitempty"`
+	Traffic  []sample               `json:"traffic"`
+}
+
+func (c *Console) cluster(call *call) *kvpb.ErrorDetail {
+	s, d := c.snapshots.get()
+	if d != nil {
+		return d
+	}
+	return call.send(s.encoded.negotiate(call.r))
+}
+
+func (s *snapshots) get() (*snapshot, *kvpb.ErrorDetail) {
+	fetched, err, _ := s.fetching.Do("", func() (any, error) {
+		if last := s.latest.Load(); last != nil && s.now().Sub(last.at) < snapshotLife {
+			return last, nil
+		}
+		return s.refresh()
+	})
+	if err != nil {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_FAULT, "%v", err)
+	}
+	return fetched.(*snapshot), nil
+}
+
+func (s *snapshots) refresh() (*snapshot, error) {
+	var doc document
+	answers, err := s.fetch()
+	now := s.now()
+	if err == nil {
+		doc.State = stateOf(answers, s.rates(answers.shards.Shards, now), now)
+	} else {
+		doc.NoDriver = noDriver(err)
+		if last := s.latest.Load(); last != nil {
+			doc.State = last.state
+		}
+	}
+	doc.NowMs = now.UnixMilli()
+	doc.Traffic = s.traffic.recent()
+	encoded, err := json.Marshal(doc)
+	if err != nil {
+		return nil, fmt.Errorf("encode the state of the cluster: %w", err)
+	}
+	next := &snapshot{at: now, state: doc.State, encoded: compress(encoded)}
+	s.latest.Store(next)
+	return next, nil
+}
+
+// answers are the placement driver's responses to one fetch.
+type answers struct {
+	status     *pdpb.ClusterStatusResponse
+	stores     *pdpb.ListStoresResponse
+	shards     *pdpb.ListShardsResponse
+	operations *pdpb.ListOperatorsResponse
+}
+
+// fetch does not use the context of a request, because other requests wait for it too.
+func (s *snapshots) fetch() (answers, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	var a answers
+	err := s.driver.Trouble()
+	if err != nil {
+		return a, err // calls would only wait for their timeout, and log the outage again
+	}
+	if a.status, err = s.driver.ClusterStatus(ctx); err != nil {
+		return a, err
+	}
+	var calls errgroup.Group
+	calls.Go(func() (err error) {
+		a.stores, err = s.driver.ListStores(ctx)
+		return err
+	})
+	calls.Go(func() (err error) {
+		a.shards, err = s.driver.ListShards(ctx)
+		return err
+	})
+	calls.Go(func() (err error) {
+		a.operations, err = s.driver.ListOperators(ctx, pastOperations)
+		if status.Code(err) == codes.Unimplemented { // an old driver, during an upgrade
+			a.operations, err = &pdpb.ListOperatorsResponse{}, nil
+		}
+		return err
+	})
+	err = calls.Wait()
+	return a, err
+}
+
+// rates returns the traffic since the oldest fetch within rateWindow, or nil if that is too recent.
+func (s *snapshots) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.Hot {
+	s.counters = slices.DeleteFunc(s.counters, func(c countersAt) bool { return now.Sub(c.at) > rateWindow })
+	served := adminview.ServedOf(shards)
+	s.counters = append(s.counters, countersAt{now, served})
+	oldest := s.counters[0]
+	if now.Sub(oldest.at) < minRateWindow {
+		return nil
+	}
+	hot := adminview.HotOf(oldest.served, served, now.Sub(oldest.at))
+	return &hot
+}
+
+func noDriver(err error) *adminview.Explanation {
+	return &adminview.Explanation{
+		Issue: adminview.Issue{
+			What: err.Error(),
+			Todo: "start the placement drivers, or restore the connection to them; a majority of them must run",
+		},
+		Clients: "Reads and writes continue with the routes and users that routers have. Nothing is repaired or moved meanwhile.",
+	}
+}

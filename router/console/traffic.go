@@ -1,0 +1,172 @@
+package console
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+)
+
+const (
+	sampleInterval = time.Second
+	maxSamples     = 300
+)
+
+// traffic keeps the last minutes of this router's requests, so that a page opens with filled
+// charts. It reads the metrics that the router has anyway, and adds nothing to a request's path.
+type traffic struct {
+	source prometheus.Gatherer
+	last   totals // owned by Run
+
+	mu      sync.Mutex
+	samples []sample // oldest first
+}
+
+// sample describes one interval. Rates are per second.
+type sample struct {
+	AtMs int64 `json:"at_ms"`
+	rates
+	// Failures has the rate of each reason that occurred.
+	Failures map[string]float64 `json:"failures,omitempty"`
+	// The percentiles are in seconds, and zero without requests.
+	P50 float64 `json:"p50"`
+	P99 float64 `json:"p99"`
+}
+
+// totals are counts since the start of the router.
+type totals struct {
+	at            time.Time
+	reads, writes float64 // that succeeded
+	failures      map[string]float64
+	bounds        []float64 // of the latency buckets
+	within        []float64 // requests that took at most each bound
+	requests      float64
+}
+
+// Run samples the traffic and drops expired sessions until ctx ends.
+func (c *Console) Run(ctx context.Context) {
+	tick := time.NewTicker(sampleInterval)
+	defer tick.Stop()
+	for {
+		c.traffic.sample(c.config.Now())
+		c.sessions.dropExpired()
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (t *traffic) sample(now time.Time) {
+	families, err := t.source.Gather()
+	if err != nil {
+		return // the next sample covers this interval too, and /metrics shows the error
+	}
+	before := t.last
+	t.last = totalsOf(families, now)
+	if before.at.IsZero() || !now.After(before.at) {
+		return
+	}
+	s := t.last.since(before)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.samples) == maxSamples {
+		t.samples = slices.Delete(t.samples, 0, 1)
+	}
+	t.samples = append(t.samples, s)
+}
+
+func (t *traffic) recent() []sample {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return append([]sample{}, t.samples...)
+}
+
+func totalsOf(families []*dto.MetricFamily, now time.Time) totals {
+	t := totals{at: now, failures: map[string]float64{}}
+	for _, family := range families {
+		for _, m := range family.Metric {
+			switch family.GetName() {
+			case "miruvor_router_requests_total":
+				t.addRequests(label(m, "call"), label(m, "outcome"), m.GetCounter().GetValue())
+			case "miruvor_router_request_seconds":
+				t.addLatencies(m.GetHistogram())
+			}
+		}
+	}
+	return t
+}
+
+func label(m *dto.Metric, name string) string {
+	for _, pair := range m.Label {
+		if pair.GetName() == name {
+			return pair.GetValue()
+		}
+	}
+	return ""
+}
+
+func (t *totals) addRequests(call, outcome string, n float64) {
+	switch {
+	case outcome != "ok":
+		t.failures[outcome] += n
+	case call == "get", call == "scan_page":
+		t.reads += n
+	default:
+		t.writes += n
+	}
+}
+
+// addLatencies adds the histogram of one call. All have the same buckets.
+func (t *totals) addLatencies(h *dto.Histogram) {
+	t.requests += float64(h.GetSampleCount())
+	for i, bucket := range h.GetBucket() {
+		if i == len(t.bounds) {
+			t.bounds = append(t.bounds, bucket.GetUpperBound())
+			t.within = append(t.within, 0)
+		}
+		t.within[i] += float64(bucket.GetCumulativeCount())
+	}
+}
+
+func (t *totals) since(before totals) sample {
+	seconds := t.at.Sub(before.at).Seconds()
+	s := sample{
+		AtMs:     t.at.UnixMilli(),
+		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths((t.writes - before.writes) / seconds)},
+		Failures: map[string]float64{},
+		P50:      t.percentile(before, 0.5),
+		P99:      t.percentile(before, 0.99),
+	}
+	for reason, n := range t.failures {
+		if more := n - before.failures[reason]; more > 0 {
+			s.Failures[reason] = tenths(more / seconds)
+		}
+	}
+	return s
+}
+
+// percentile interpolates within a bucket, as Prometheus does, to whole microseconds.
+func (t *totals) percentile(before totals, fraction float64) float64 {
+	rank := fraction * (t.requests - before.requests)
+	if rank == 0 {
+		return 0
+	}
+	var lower, below float64
+	for i, upper := range t.bounds {
+		within := t.within[i]
+		if i < len(before.within) {
+			within -= before.within[i]
+		}
+		if within >= rank {
+			return math.Round(1e6*(lower+(upper-lower)*(rank-below)/(within-below))) / 1e6
+		}
+		lower, below = upper, within
+	}
+	return lower
+}

@@ -1,0 +1,212 @@
+import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { ApiError, errorOf } from "./api";
+import { type Bytes, bytesOf, parse, show, textOf } from "./bytes";
+import { duration, size } from "./format";
+import { useTask } from "./hooks";
+import { type Entry, type Expiry, read, remove, type Stored, write } from "./keys_api";
+import { Card, Dialog, Empty, Facts, Notice } from "./parts";
+
+/** Browsers get slow with more in a text field. */
+const maxEditedBytes = 256 << 10;
+
+export function expiryText(expires?: string): string {
+  if (!expires) return "never";
+  const left = Date.parse(expires) - Date.now();
+  return left > 0 ? `in ${duration(Math.ceil(left / 1000) * 1000)}` : "expired";
+}
+
+interface Props {
+  /** The key; "" for a new one. */
+  name: Bytes;
+  prefix: Bytes;
+  onOpen(key: Bytes | null): void;
+  onChange(key: Bytes, entry: Entry | null): void;
+}
+
+export function Editor({ name, prefix, onOpen, onChange }: Props) {
+  const [loaded, setLoaded] = useState<{ record?: Stored | null; error?: string; saved?: boolean }>({});
+  const frame = useRef<HTMLDivElement>(null);
+  const load = useCallback(() => {
+    read(name).then(
+      (record) => setLoaded({ record }),
+      (thrown) => setLoaded({ error: errorOf(thrown).message }),
+    );
+  }, [name]);
+  useEffect(() => {
+    if (name === "") setLoaded({ record: null });
+    else load();
+    frame.current?.focus();
+  }, [name, load]);
+
+  const { record, error, saved } = loaded;
+  const onWritten = (key: Bytes, now: Stored | null) => {
+    onChange(key, now && { key, version: now.version, expires: now.expires });
+    if (now && key === name) setLoaded({ record: now, saved: true });
+    else onOpen(now && key);
+  };
+  return (
+    <div ref={frame} class="editor" tabIndex={-1}>
+      <Card title={name === "" ? "New key" : "Key"}>
+        {name !== "" && <p class="bytes name">{show(name)}</p>}
+        {error && <Notice tone="bad" text={error} />}
+        {record === null && name !== "" && <Notice tone="info" text="this key does not exist; saving creates it" />}
+        {record !== undefined && (
+          <Form
+            key={record?.version}
+            name={name}
+            prefix={prefix}
+            record={record}
+            onWritten={onWritten}
+            onReload={load}
+          />
+        )}
+        {saved && <Notice tone="good" text={`saved as version ${record?.version}`} />}
+      </Card>
+    </div>
+  );
+}
+
+/** A text field changes carriage returns and hides other controls, so a value with any of them is edited in base64. */
+function editable(value: Bytes): { text: string; base64: boolean } {
+  const text = textOf(value);
+  if (text === null || /[^\P{Cc}\t\n]/u.test(text)) return { text: btoa(value), base64: true };
+  return { text, base64: false };
+}
+
+function fromBase64(text: string): Bytes {
+  try {
+    return atob(text);
+  } catch {
+    throw new ApiError(400, "the value is not valid base64");
+  }
+}
+
+interface FormProps {
+  name: Bytes;
+  prefix: Bytes;
+  record: Stored | null;
+  onWritten(key: Bytes, now: Stored | null): void;
+  onReload(): void;
+}
+
+function Form({ name, prefix, record, onWritten, onReload }: FormProps) {
+  const tooLarge = record !== null && record.value.length > maxEditedBytes;
+  const [value, setValue] = useState(() => editable(record && !tooLarge ? record.value : ""));
+  const [newName, setNewName] = useState(show(prefix));
+  const [expires, setExpires] = useState(record?.expires ? "keep" : "never");
+  const [ttl, setTtl] = useState("1h");
+  const [conflict, setConflict] = useState(false);
+  const [deleting, setDeleting] = useState(false);
+  const task = useTask();
+
+  const save = (event: Event) => {
+    event.preventDefault();
+    task.run(async () => {
+      const key = name || parse(newName);
+      const bytes = tooLarge ? record.value : value.base64 ? fromBase64(value.text) : bytesOf(value.text);
+      const expiry: Expiry = expires === "keep" ? { keep_ttl: true } : expires === "after" ? { ttl } : {};
+      const now = await write(key, bytes, record?.version ?? null, expiry);
+      setConflict(now === null);
+      if (now) onWritten(key, now);
+    });
+  };
+  const confirmDelete = (doomed: Stored) => {
+    setDeleting(false);
+    task.run(async () => {
+      if (await remove(doomed)) onWritten(doomed.key, null);
+      else setConflict(true);
+    });
+  };
+
+  return (
+    <form onSubmit={save}>
+      {name === "" && (
+        <label>
+          Key
+          <input
+            class="bytes"
+            required
+            spellcheck={false}
+            value={newName}
+            onInput={(e) => setNewName(e.currentTarget.value)}
+          />
+        </label>
+      )}
+      {record && (
+        <Facts
+          facts={[
+            ["Version", record.version],
+            ["Size", size(record.value.length)],
+            ["Expires", expiryText(record.expires)],
+          ]}
+        />
+      )}
+      {tooLarge ? (
+        <Empty>The value is too large to show. Use miructl kv get.</Empty>
+      ) : (
+        <label>
+          {value.base64 ? "Value, in base64 because it is not plain text" : "Value"}
+          <textarea
+            class="bytes"
+            rows={9}
+            spellcheck={false}
+            value={value.text}
+            onInput={(e) => setValue({ ...value, text: e.currentTarget.value })}
+          />
+        </label>
+      )}
+      <div class="fields">
+        <label>
+          Expiry
+          <select value={expires} onChange={(e) => setExpires(e.currentTarget.value)}>
+            {record?.expires && <option value="keep">Keep as it is</option>}
+            <option value="never">Never</option>
+            <option value="after">After a time</option>
+          </select>
+        </label>
+        {expires === "after" && (
+          <label>
+            Time, such as 90s or 1h30m
+            <input required value={ttl} onInput={(e) => setTtl(e.currentTarget.value)} />
+          </label>
+        )}
+      </div>
+      {task.error && <Notice tone="bad" text={task.error} />}
+      {conflict && (
+        <Notice
+          tone="warn"
+          text={`nothing was written: ${record ? "the key has changed since you opened it" : "the key exists"}`}
+        >
+          {name !== "" && (
+            <button type="button" class="small" onClick={onReload}>
+              Discard my edit and reload
+            </button>
+          )}
+        </Notice>
+      )}
+      <div class="buttons">
+        <button type="submit" class="primary" disabled={task.busy}>
+          Save
+        </button>
+        {record && (
+          <button type="button" disabled={task.busy} onClick={() => setDeleting(true)}>
+            Delete
+          </button>
+        )}
+      </div>
+      {deleting && record && (
+        <Dialog title="Delete this key?" onClose={() => setDeleting(false)}>
+          <p class="bytes name">{show(name)}</p>
+          <div class="buttons">
+            <button type="button" onClick={() => setDeleting(false)}>
+              Close
+            </button>
+            <button type="button" class="danger" onClick={() => confirmDelete(record)}>
+              Confirm
+            </button>
+          </div>
+        </Dialog>
+      )}
+    </form>
+  );
+}

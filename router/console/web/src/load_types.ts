@@ -1,0 +1,68 @@
+// The messages of proto/loadpb/load.proto in JSON: numbers of 64 bits are strings, and bytes are base64.
+
+export interface Traffic {
+  reads_per_second: number;
+  writes_per_second: number;
+  bytes_per_second: number;
+}
+
+export interface Coverage {
+  answered: { addr: string }[];
+  missing: { addr: string; why: string }[];
+}
+
+export interface Key {
+  prefix: string;
+  length: number;
+  checksum: number;
+}
+
+export interface Usage {
+  user: string;
+  traffic?: Traffic;
+  quota_requests_per_second: string;
+  quota_bytes_per_second: string;
+  quota_keys: string;
+  keys: string;
+  throttled: boolean;
+}
+
+export interface SlowRequest {
+  at_ms: string;
+  router: string;
+  call: string;
+  key?: Key;
+  user: string;
+  shard: string;
+  outcome: string;
+  took_us: string;
+  router_us: string;
+  wire_us: string;
+  store_us: string;
+}
+
+export interface Load {
+  coverage?: Coverage;
+  scope?: { cluster: boolean; all_keys: boolean; all_users: boolean };
+  cluster?: Usage;
+  shards: { shard: string; leader_store: string; traffic?: Traffic }[];
+  keys: { key?: Key; shard: string; traffic?: Traffic; users: { user: string }[] }[];
+  users: Usage[];
+  slow_requests: SlowRequest[];
+}
+
+export interface Client {
+  router: string;
+  protocol: string;
+  addr: string;
+  user: string;
+  name: string;
+  idle_ms: string;
+  received_bytes: string;
+  sent_bytes: string;
+}
+
+export interface Clients {
+  clients: Client[];
+  total: number;
+}

@@ -1,0 +1,270 @@
+// The console against a real cluster. The tests share it: the last two pause its balancing and add users.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { after, before, describe, it, type TestContext } from "node:test";
+import type { Browser, Page } from "playwright-core";
+import { inspect, launch, newPage, otherName, serve } from "./browser";
+import { type Playground, startPlayground, until } from "./playground";
+
+let cluster: Playground;
+let browser: Browser;
+
+async function open(t: TestContext, route = ""): Promise<Page> {
+  const page = await newPage(t, browser);
+  await page.goto(`${cluster.consoleUrl}#/${route}`);
+  return page;
+}
+
+const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+const heading = (page: Page, name: string) => page.getByRole("heading", { name, exact: true });
+
+async function shard(id: number): Promise<{ leader_store: number; stores: number[] }> {
+  return JSON.parse(await cluster.ctl("shard", "get", String(id), "-o", "json"));
+}
+
+/** Confirms the open dialog once it has a plan, and returns the plan. */
+async function confirm(page: Page): Promise<string> {
+  const plan = await page.getByRole("region", { name: "Plan" }).innerText();
+  await button(page, "Confirm").click();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  return plan;
+}
+
+describe("the console", () => {
+  before(async () => {
+    [cluster, browser] = await Promise.all([startPlayground(4, 8), launch()]);
+    await cluster.healthy();
+  });
+  after(() => Promise.all([browser?.close(), cluster?.stop()]));
+
+  it("shows traffic as it happens", async (t) => {
+    const page = await open(t);
+    await heading(page, "Healthy").waitFor();
+    const writes = page.getByRole("region", { name: "Requests per second" }).getByRole("definition").nth(1);
+    await until("no writes in the chart", async () => (await writes.innerText()) === "0");
+    await until("writes in the chart", async () => {
+      await cluster.put("busy", "yes");
+      return Number(await writes.innerText()) > 0;
+    });
+    await inspect(page, "overview");
+  });
+
+  it("shows who causes load, and disconnects a client", async (t) => {
+    const [host, port] = cluster.router.redis.split(":");
+    const client = connect(Number(port), host).resume();
+    t.after(() => client.destroy());
+    client.write("CLIENT SETNAME <b>noisy</b>\r\n");
+    const page = await open(t, "load");
+    await until("the hot key", async () => {
+      client.write("GET <i>hot</i>\r\n".repeat(100));
+      return page.getByRole("table", { name: "Hot keys" }).getByRole("link", { name: "<i>hot</i>" }).isVisible();
+    });
+    await inspect(page, "load");
+    await page.getByRole("row", { name: "<b>noisy</b>" }).getByRole("button").click();
+    await button(page, "Confirm").click();
+    await until("the end of the connection", () => client.destroyed);
+  });
+
+  it("keeps a key made of HTML as text, and writes only over the version that it has read", async (t) => {
+    const key = `html/<img src=x onerror="document.title='ran'">/..`;
+    const value = "</textarea><script>document.title='ran'</script>";
+    await cluster.put(key, value);
+    const page = await open(t, "keys");
+    await page.getByLabel("Prefix").fill("html/<");
+    await page.keyboard.press("Enter");
+    await button(page, key).click();
+    const field = page.getByRole("textbox", { name: "Value" });
+    assert.equal(await field.inputValue(), value);
+    assert.equal(await page.locator("main :is(img, script)").count(), 0);
+
+    await cluster.put(key, "theirs");
+    await field.fill("mine");
+    await button(page, "Save").click();
+    await page.getByText("Nothing was written").waitFor();
+    assert.equal(await cluster.ctl("kv", "get", key), "theirs\n");
+    await inspect(page, "keys");
+
+    await button(page, "Discard my edit and reload").click();
+    await until("their value", async () => (await field.inputValue()) === "theirs");
+    await field.fill("ours");
+    await button(page, "Save").click();
+    await page.getByText("Saved as version").waitFor();
+    assert.equal(await cluster.ctl("kv", "get", key), "ours\n");
+  });
+
+  it("creates and deletes a key, and expires one that is not text without changing its value", async (t) => {
+    const url = `${cluster.http}/v1/kv/raw%FF%00`;
+    await fetch(url, { method: "PUT", body: "a\r\nb" });
+    const page = await open(t, "keys/raw");
+    await button(page, "raw\\xff\\x00").click();
+    await page.getByLabel("Expiry").selectOption("after");
+    await button(page, "Save").click();
+    await page.getByText("Saved as version").waitFor();
+    const stored = await fetch(url);
+    assert.equal(await stored.text(), "a\r\nb");
+    assert.match(stored.headers.get("X-Miruvor-TTL") ?? "", /^(59m|1h)/);
+
+    await button(page, "New key").click();
+    await page.getByRole("textbox", { name: "Key" }).fill("raw/größe");
+    await page.getByRole("textbox", { name: "Value" }).fill("1 €");
+    await button(page, "Save").click();
+    await button(page, "raw/größe").waitFor();
+    assert.equal(await cluster.ctl("kv", "get", "raw/größe"), "1 €\n");
+    await button(page, "Delete").click();
+    await button(page, "Confirm").click();
+    await button(page, "raw/größe").waitFor({ state: "detached" });
+    await assert.rejects(cluster.ctl("kv", "get", "raw/größe"));
+  });
+
+  it("does nothing for the page of another site", async (t) => {
+    const site = await serve(t, (_, response) => {
+      response.setHeader("Content-Type", "text/html").end(`<iframe src="${cluster.consoleUrl}"></iframe>`);
+    });
+    const page = await newPage(t, browser);
+    await page.goto(site);
+    assert.notEqual(page.frames()[1]?.url(), cluster.consoleUrl);
+    await page.evaluate(async (url) => {
+      const drain = { method: "POST", body: JSON.stringify({ store: 1, confirm: true }) };
+      await Promise.allSettled([
+        fetch(url, { ...drain, mode: "no-cors" }),
+        fetch(url, { ...drain, headers: { "X-Miruvor-Console": "1" } }),
+      ]);
+    }, `${cluster.consoleUrl}api/actions/drain`);
+    assert.doesNotMatch(await cluster.ctl("store", "ls"), /draining/);
+
+    await page.goto(cluster.consoleUrl.replace("127.0.0.1", otherName));
+    await page.getByRole("alert").getByText("--console-hosts").waitFor();
+  });
+
+  it("explains the death of a store within 5 s", async (t) => {
+    const page = await open(t);
+    await heading(page, "Healthy").waitFor();
+    const { stores, leader_store } = await shard(1);
+    const store = cluster.stores.find(({ id }) => stores.includes(id) && id !== leader_store);
+    assert.ok(store);
+    const died = performance.now();
+    cluster.kill(store);
+    const issue = page.locator(".issue", { hasText: new RegExp(`Store ${store.id} at .* is disconnected`) });
+    await issue.getByText("start it with the same command").waitFor();
+    await issue.getByText(/^Reads and writes continue|wait for an election/).waitFor();
+    const took = Math.round(performance.now() - died);
+    t.diagnostic(`explained after ${took} ms`);
+    assert.ok(took < 5000);
+    await issue.getByText("would stop if one more of their stores failed").waitFor();
+    await inspect(page, "dead-store");
+
+    cluster.restart(store);
+    await cluster.healthy();
+  });
+
+  it("says when it loses its router or the placement driver, and recovers by itself", async (t) => {
+    const page = await open(t);
+    await heading(page, "Healthy").waitFor();
+    cluster.kill(cluster.router);
+    await page.getByRole("alert").getByText("The router does not respond").waitFor();
+    assert.equal(await heading(page, "Healthy").count(), 0);
+    cluster.restart(cluster.router);
+    await heading(page, "Healthy").waitFor();
+
+    cluster.kill(cluster.pd[0]);
+    await page.reload();
+    await heading(page, "No placement driver").waitFor();
+    await page.getByText("Reads and writes continue").waitFor();
+    await inspect(page, "no-driver");
+
+    cluster.kill(cluster.router);
+    await page.getByRole("alert").waitFor();
+    cluster.restart(cluster.router);
+    await until("the page of a router without routes", async () => (await page.reload())?.ok() === true);
+    await page.getByText("is a placement driver running?").waitFor();
+    cluster.restart(cluster.pd[0]);
+    await heading(page, "Healthy").waitFor();
+  });
+
+  it("transfers, moves and drains as its plans say, and shows a refusal", async (t) => {
+    await cluster.ctl("scheduler", "pause", "balance");
+    await cluster.ctl("scheduler", "pause", "leaders");
+    await cluster.ctl("op", "watch");
+    const page = await open(t, "map");
+    await page.getByRole("listbox", { name: "Shards by range" }).focus();
+    await page.keyboard.press("ArrowRight");
+    await page.keyboard.press("Enter");
+    await page.getByRole("region", { name: "Shard 2" }).getByText("repair", { exact: true }).waitFor();
+    await inspect(page, "map");
+
+    const before = await shard(2);
+    await button(page, "Transfer leader").press("Enter");
+    await page.getByRole("region", { name: "Plan" }).waitFor();
+    await inspect(page, "plan");
+    assert.equal((await shard(2)).leader_store, before.leader_store);
+    const target = Number(/store (\d+)/.exec(await confirm(page))?.[1]);
+    await page.getByText(`leader from store ${before.leader_store} to ${target}`).first().waitFor();
+    await until("the transfer", async () => (await shard(2)).leader_store === target);
+    await cluster.ctl("op", "watch");
+
+    await button(page, "Move replica").click();
+    await confirm(page);
+    await until("the move", async () => (await shard(2)).stores.some((store) => !before.stores.includes(store)));
+
+    await page.getByRole("heading", { name: "Store 4" }).getByRole("link").click();
+    await button(page, "Drain").click();
+    assert.match(await confirm(page), /Store 4 is draining/);
+    await page.getByRole("heading", { name: "Store 3" }).getByRole("link").click();
+    await button(page, "Drain").click();
+    assert.match(await page.getByRole("dialog").getByRole("alert").innerText(), /3 replicas/);
+    assert.ok(await button(page, "Confirm").isDisabled());
+    await page.keyboard.press("Escape");
+
+    await page.goBack();
+    await button(page, "Cancel drain").click();
+    await confirm(page);
+    await button(page, "Drain").waitFor();
+    await cluster.ctl("op", "watch");
+  });
+
+  it("asks for a login, and gives each user only their permissions", async (t) => {
+    const password = "a password & more";
+    const file = join(cluster.dir, "password");
+    writeFileSync(file, password);
+    await cluster.ctl("user", "add", "admin", "--role", "admin", "--new-password-file", file);
+    await cluster.ctl("user", "add", "ann", "--role", "readonly", "--new-password-file", file);
+    await cluster.ctl("auth", "enable", "--user", "admin", "--password-file", file);
+
+    const page = await open(t, "map/store/1");
+    const urls: string[] = [];
+    page.on("request", (request) => urls.push(request.url()));
+    const login = async (user: string, secret: string) => {
+      await page.getByLabel("User").fill(user);
+      await page.getByLabel("Password or token").fill(secret);
+      await page.keyboard.press("Enter");
+    };
+    await login("ann", "wrong");
+    await page.getByRole("alert").getByText("Authentication failed").waitFor();
+    await inspect(page, "login");
+    await login("ann", password);
+    await page.getByText("need the role admin").waitFor();
+    assert.ok(await button(page, "Drain").isDisabled());
+
+    await page.goto(`${cluster.consoleUrl}#/keys/busy`);
+    await page.reload();
+    await button(page, "busy").click();
+    await button(page, "Save").click();
+    await page.getByRole("alert").getByText("User ann has no permissions").waitFor();
+    assert.ok(!(await page.evaluate(() => JSON.stringify(localStorage))).includes(password));
+
+    await cluster.ctl("user", "set", "ann", "--disabled", "--user", "admin", "--password-file", file);
+    await login("admin", password);
+    await page.getByText("admin", { exact: true }).waitFor();
+    await page.goto(`${cluster.consoleUrl}#/map/shard/1`);
+    await button(page, "Transfer leader").click();
+    await confirm(page);
+    await button(page, "Log out").click();
+    await heading(page, "Log in to Miruvor").waitFor();
+    assert.deepEqual(
+      urls.filter((url) => url.includes("password")),
+      [],
+    );
+  });
+});

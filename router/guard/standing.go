@@ -1,0 +1,46 @@
+package guard
+
+import (
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Standing is who a caller is to the cluster as a whole. It is zero if the caller may do nothing.
+type Standing struct {
+	// User is empty in an open cluster.
+	User string
+	// Identified: the caller has shown a secret or a certificate, without which it would not be User.
+	Identified            bool
+	Monitors, Administers bool
+}
+
+// Standing describes the caller, and records nothing.
+func (c *Caller) Standing() Standing {
+	v := c.current()
+	s := Standing{Monitors: v.allows((*access.User).Monitors), Administers: v.allows((*access.User).Administers)}
+	if v.err != nil || v.user == nil {
+		return s
+	}
+	anonymous, err := v.state.policy.Resolve(access.Identity{}, c.guard.now())
+	s.User = v.name
+	s.Identified = err != nil || anonymous.Name() != v.name
+	return s
+}
+
+// AuthorizeMonitor refuses a caller that may not see the state of the cluster.
+func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
+	v := c.current()
+	switch {
+	case v.allows((*access.User).Monitors):
+		return nil
+	case v.err != nil:
+		return c.refuseCaller(v, action, "")
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s may not view the cluster: it needs the role %s", v.name, access.RoleMonitor)
+	return c.refuse(v, causeRights, action, "the cluster", d)
+}
+
+// AuditAction is Audit that also records the actions in an open cluster.
+func (c *Caller) AuditAction(action, target string, err error) {
+	c.record(c.current(), actionEvent(action, target, err))
+}
