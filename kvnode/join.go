@@ -151,6 +151,7 @@ func (n *Node) openStore() error {
 		Leases: n.local.Leases(), QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4,
+		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond,
 		Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {

@@ -29,6 +29,7 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 			op.Waits = ""
 			resp.History = append(resp.History, op)
 		}
+		c.addSplits(resp, int(req.History))
 		resp.Wishes = c.placing.config.Wishes
 		resp.Drains = c.drained()
 		return nil
@@ -74,6 +75,9 @@ const cancelled = "by an administrator"
 // would otherwise start another operation.
 func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) (*pdpb.CancelOperatorResponse, error) {
 	return &pdpb.CancelOperatorResponse{}, a.do(ctx, func(c *coordinator) error {
+		if found, err := c.cancelSplit(ctx, req); found {
+			return err
+		}
 		op, shard := c.placing.controller.On(ident.ShardID(req.Shard)), req.Shard
 		if req.Number != 0 {
 			running := c.placing.controller.Running()

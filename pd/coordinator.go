@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // coordinatorInterval is how often the coordinator looks for work if nothing wakes it.
@@ -27,7 +28,7 @@ const coordinatorInterval = time.Second
 //  1. loadRecords, if a write has failed. Its outcome is unknown, so no later step may use the
 //     cached revisions.
 //  2. bootstrap writes the initial shards, and form starts their first generations.
-//  3. resolve advances the recovery of shards that cannot elect a leader.
+//  3. advanceSplits advances the splits, and resolve the recovery of shards that cannot elect.
 //  4. raiseLevel raises the feature level.
 //  5. place advances the running operations, then lets the schedulers start new ones.
 //  6. storeRoster saves the list of routers.
@@ -53,6 +54,8 @@ type coordinator struct {
 	// stale: a write's outcome is unknown, so records must be read again.
 	stale   bool
 	placing placing
+	// replacedSplits are records with a void split that a later attempt has replaced.
+	replacedSplits []*metapb.Shard
 	// roster is the list of routers in etcd, unless the last write of it failed.
 	roster        []meta.Router
 	rosterUnknown bool
@@ -112,6 +115,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 		return err
 	}
 	if err := c.form(ctx); err != nil {
+		return err
+	}
+	if err := c.advanceSplits(ctx); err != nil {
 		return err
 	}
 	if err := c.resolve(ctx); err != nil {

@@ -28,6 +28,7 @@
 //	when the feature level rises                       cluster/levels.go (levels.go writes it)
 //	the delay before it rises                          placement/rules.go (RaiseAfter)
 //	when a shard is recovered                          cluster/outage.go (reforming.go writes it)
+//	when and how a shard is split                      cluster/split*.go (split.go writes it, split_admin.go)
 //	which replicas move; where to; the steps           schedule/; placement/filters.go; operation/plan.go
 //	disk threshold, replicas per store, moves at once  placement/rules.go
 //	how often schedulers run; a step's timeout         placing.go; operation/step.go

@@ -16,10 +16,10 @@ import (
 type metrics struct {
 	server *Server
 
-	terms, reports, formed, sealed, refused prometheus.Counter
-	instructions, reformed, operations      *prometheus.CounterVec
-	pass                                    prometheus.Histogram
-	watchers                                prometheus.Gauge
+	terms, reports, formed, sealed, refused, splits prometheus.Counter
+	instructions, reformed, operations              *prometheus.CounterVec
+	pass                                            prometheus.Histogram
+	watchers                                        prometheus.Gauge
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
 }
@@ -37,6 +37,7 @@ func newMetrics(s *Server) *metrics {
 		reports: counter("reports_total", "Reports received from stores."),
 		formed:  counter("formed_shards_total", "Shards whose first generation was formed."),
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
+		splits:  counter("splits_total", "Shards that were replaced by two children."),
 		refused: counter("access_refusals_total", "Calls refused for lack of credentials or rights."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
@@ -120,7 +121,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 
 func (m *metrics) counted() []prometheus.Collector {
 	return []prometheus.Collector{
-		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.instructions, m.operations, m.pass, m.watchers, m.refused,
+		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.instructions, m.operations, m.pass, m.watchers, m.refused, m.splits,
 	}
 }
 

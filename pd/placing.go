@@ -45,6 +45,8 @@ type placing struct {
 	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains is what each drained store had when its drain was first seen.
 	drains map[ident.StoreID]drain
+	// splitting says that a split is under way.
+	splitting bool
 }
 
 // pendingRemoval holds the fence under which stores leave a shard. It is later than the last
@@ -69,9 +71,9 @@ func newPlacing() placing {
 	}
 }
 
-// due reports whether running operations or removals need another check.
+// due reports whether running operations, removals or splits need another check.
 func (p *placing) due(now time.Time) bool {
-	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0)
+	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0 || p.splitting)
 }
 
 // place advances running operations and schedules new ones once a second.

@@ -32,6 +32,7 @@ func (c *coordinator) resolve(ctx context.Context) error {
 		})
 		for i, s := range next {
 			c.logResolution(due[i].Shard.Shard, s.Shard)
+			c.logSplit(due[i].Shard.Shard, s.Shard)
 		}
 		c.notifyStreams()
 	}
@@ -126,7 +127,7 @@ func (c *coordinator) forceRecovery(ctx context.Context, forced recovery) error 
 	c.withView(func(v *cluster.View) {
 		obstacle = v.Recovery(forced.shard, forced.dead, time.Now()).Obstacle
 		if obstacle == "" {
-			next = v.Recovered(forced.shard, forced.dead)
+			next = v.Recovered(forced.shard, forced.dead, time.Now())
 		}
 	})
 	if obstacle != "" {
@@ -137,7 +138,8 @@ func (c *coordinator) forceRecovery(ctx context.Context, forced recovery) error 
 		return err
 	}
 	defer release()
-	shard, banned, err := c.metaTerm.Recover(ctx, meta.Resolved{Shard: c.shards[forced.shard], Next: next}, forced.dead)
+	was := c.shards[forced.shard]
+	shard, banned, err := c.metaTerm.Recover(ctx, meta.Resolved{Shard: was, Next: next}, forced.dead)
 	if err != nil {
 		c.stale = true
 		return err
@@ -148,6 +150,7 @@ func (c *coordinator) forceRecovery(ctx context.Context, forced recovery) error 
 		}
 		c.recordShard(v, shard)
 	})
+	c.logSplit(was.Shard, next)
 	c.log.Error("AN ADMINISTRATOR ACCEPTS THAT ACKNOWLEDGED WRITES OF A SHARD ARE LOST", "shard", forced.shard, "dead", forced.dead)
 	c.notifyStreams()
 	return nil

@@ -151,6 +151,7 @@ func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	v.SetDownAfter(rules.DownAfter)
 	v.SetReplicas(replicas)
 	v.SetRaiseAfter(rules.RaiseAfter)
+	v.SetSplitLimits(cluster.SplitLimits{DiskStop: rules.DiskStop, StoreReplicas: rules.StoreReplicas})
 }
 
 // settingIssues reports stored settings that are ignored, unsafe or out of reach.

@@ -26,6 +26,7 @@
 //	membership                                      change.go, membership.go, removal.go; fsm/plan.go
 //	granting a vote; an early election              votes.go; failover.go
 //	storing a vote; what prompts an early election  kvnode/store/votes.go; kvnode/store/failover.go
+//	the entries of a split; a child's election      split.go
 //	leader transfers; who must not lead             transfer.go; ineligible.go
 //	whether a group may quiesce; its idle time      quiesce.go; kvnode/store/quiesce.go
 //	when the log is truncated, and how far          kvnode/store/logs.go

@@ -76,6 +76,9 @@ func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChang
 // silently turns a change that comes too early into an empty entry (P-7), so
 // success shows only in the applied configuration.
 func (r *Replica) propose(change raftpb.ConfChangeV2) {
+	if r.Ended() {
+		return // it would have no effect (S12)
+	}
 	r.changeHold = r.changeHoldTicks
 	// A dropped proposal is requested again.
 	_ = r.node.ProposeConfChange(change)

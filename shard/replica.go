@@ -77,6 +77,7 @@ type Replica struct {
 	departure     departure
 	ineligible    ineligibility
 	suspicion     suspicion
+	splitting     splitting
 	idle          int // ticks since there was anything to do
 
 	sending   outgoingSnapshots
@@ -256,6 +257,9 @@ func (r *Replica) Read(q *Read) {
 func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	r.applied = at.Index
 	r.writes.clock.learn(run.Time)
+	if run.Boundary() {
+		r.splitting = splitting{}
+	}
 	if n := len(run.Changes); n > 0 {
 		r.reconfigure(run.Changes)
 		r.log.Applied(at, &run.Changes[n-1].Conf.ConfState)

@@ -30,8 +30,9 @@ var neighbours = map[string][]string{
 	"shard/effect":     {"shard/command", "shard/keys"},
 	"shard/engine/mem": {"shard/engine"},
 	"shard/fsmtest":    {"shard/write", "shard/request"},
+	"shard/keys":       {"shard/partition"},
 	"shard/raftlog":    {"shard/engine"},
-	"shard/fsm":        {"shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog"},
+	"shard/fsm":        {"shard/partition", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog"},
 	"shard/request":    {"shard/write"},
 
 	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},

@@ -22,10 +22,13 @@ type applier struct {
 	// batchBytes bounds the runs of a batch, unless there is only one.
 	batchBytes int
 	committing inFlightTimer
+	// splitCount is the length of splits, for the worker.
+	splitCount atomic.Int32
 
 	// Owned by the loop.
-	batch engine.Batch
-	spare []job
+	batch  engine.Batch
+	spare  []job
+	splits []*split // of its shards
 }
 
 // job is a run of committed entries to apply, or a task.
@@ -80,6 +83,10 @@ func (a *applier) runOnce() {
 		n := a.batchLength(jobs)
 		if a.store.faulted.Load() || n > 0 && !a.apply(jobs[:n]) {
 			abandon(jobs)
+			return
+		}
+		if !a.advanceSplits(jobs[:n]) {
+			abandon(jobs[n:])
 			return
 		}
 		if n == 0 {
@@ -138,6 +145,9 @@ func (a *applier) apply(runs []job) bool {
 	for i := range runs {
 		runs[i].replica.machine.Committed()
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
+		if runs[i].run.Reconfigured() {
+			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)
+		}
 		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i]}
 	}
 	a.queued.Add(-bytes)
@@ -165,7 +175,7 @@ func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err er
 		if i+1 < len(runs) && runs[i+1].replica == runs[i].replica {
 			continue
 		}
-		if err := machine.Flush(a.batch); err != nil {
+		if err := a.flush(machine); err != nil {
 			return nil, 0, err
 		}
 		if a.batch.Size() < fsm.MaxEffects {
@@ -183,7 +193,7 @@ func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err er
 
 // FlushEarly implements fsm.Flusher.
 func (a *applier) FlushEarly(m *fsm.Machine) error {
-	if err := m.Flush(a.batch); err != nil {
+	if err := a.flush(m); err != nil {
 		return err
 	}
 	if err := a.commitEarly(); err != nil {

@@ -53,9 +53,10 @@ func (w *worker) queueJob(j job) {
 	w.submitBacklog()
 }
 
-// mayDefer reports whether a job is a follower's run that no client waits for.
+// mayDefer reports whether a job is a follower's run that no client waits for. They do wait for
+// the end of a shard, with which its children begin (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
-	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads()
+	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
 
 // flushDeferred moves all deferred runs to the backlog.

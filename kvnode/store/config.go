@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -82,6 +83,15 @@ type Config struct {
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
 	// single entry may be larger.
 	TurnBytes int
+	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
+	MaxReplicas int
+	// CopyBytesPerSecond bounds the rate at which splits read their parents, CopyStepBytes how much
+	// they read at a time: the default rate of snapshots, and 1 MiB.
+	CopyBytesPerSecond int64
+	CopyStepBytes      int
+	// CopyHold is how long a parent may apply nothing before its children give up their copies and
+	// ask for snapshots (S17): 10 s.
+	CopyHold time.Duration
 	// Sync says when the applied state is synced: by default every SyncEvery, 200 ms.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
@@ -119,6 +129,9 @@ func (c Config) withDefaults() Config {
 	c.PinnedBytes = cmp.Or(c.PinnedBytes, c.RetainBytes/2)
 	c.TurnBytes = cmp.Or(c.TurnBytes, 256<<10)
 	c.Raft.RunBytes = cmp.Or(c.Raft.RunBytes, c.TurnBytes/2)
+	c.CopyBytesPerSecond = cmp.Or(c.CopyBytesPerSecond, snapshot.DefaultBytesPerSecond)
+	c.CopyStepBytes = cmp.Or(c.CopyStepBytes, 1<<20)
+	c.CopyHold = cmp.Or(c.CopyHold, 10*time.Second)
 	c.QuiesceAfter = cmp.Or(c.QuiesceAfter, quiesceAfter)
 	c.Raft.ElectionTicks = cmp.Or(c.Raft.ElectionTicks, shard.DefaultElectionTicks)
 	c.Raft.Newest = cmp.Or(c.Raft.Newest, level.Newest)

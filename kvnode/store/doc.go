@@ -10,6 +10,7 @@
 //	log syncer    logsyncer.go  fsync of a log on disk         one sync at a time
 //	recorder      recorder.go   votes, the segments' manifest  records
 //	readers       reader.go     nothing                        confirmed reads
+//	copier        split_copier.go  copies for splits           exports of parents
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	ticker        ticks.go      Raft's time                    a timer
 //
@@ -26,7 +27,7 @@
 //	bytes of retained log, of requests in flight    internal/memory/plans.go; a shard's share: kvnode/join.go
 //	defaults of clock skew and snapshot rate        config.go; kvnode/snapshot/sender.go
 //	a metric; a health problem                      metrics.go; problems.go
-//	how a request is validated                      request.go, sessions.go, txn.go
+//	how a request is validated                      request.go, sessions.go, hashes.go
 //	size limits; how long retries are known         shard/command/command.go; shard/fsm/sessions.go
 //	when a store answers BUSY                       worker.go (admit), store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go
@@ -41,5 +42,6 @@
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	how clock skew is detected                      clocks.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
+//	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	the store's own records                         local.go
 package store

@@ -49,6 +49,7 @@ type replicaHandle struct {
 	time         atomic.Uint64
 	nextDue      atomic.Uint64 // no record expires before
 	level        risingLevel
+	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
 	// served counts the admitted requests.
@@ -76,8 +77,11 @@ func (h *replicaHandle) epoch() *metapb.Epoch {
 	return &metapb.Epoch{Generation: h.row.Generation, Version: h.row.Version}
 }
 
-// checkEpoch refuses a request that was routed with another epoch.
+// checkEpoch refuses a request that was routed with another epoch, or to a shard that has ended.
 func (h *replicaHandle) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
+	if h.end.Load() != nil && e.GetGeneration() <= h.row.Generation {
+		return h.ended()
+	}
 	if e.GetGeneration() == h.row.Generation && e.GetVersion() == h.row.Version {
 		return nil
 	}

@@ -42,8 +42,12 @@ func (s *Store) Execute(instr *pdpb.Order) {
 		s.form(l, instr.Shard)
 	case *pdpb.Order_Create:
 		s.create(l, instr.Shard)
-	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit:
+	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit, *pdpb.Order_Mark, *pdpb.Order_EndShard:
 		s.workerOf(id).inbox.post(instruction{instr})
+	case *pdpb.Order_PrepareSplit:
+		s.prepare(l, instr.Shard)
+	case *pdpb.Order_CopyParent:
+		s.copyParent(l, instr.Shard)
 	case *pdpb.Order_Discard:
 		s.discard(l, instr, ident.PeerID(step.Discard.Peer))
 	case *pdpb.Order_Seal:
@@ -79,6 +83,10 @@ func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
 		return h.raft.Change(c)
 	case *pdpb.Order_RaiseFence:
 		h.raft.RaiseFence(fence(step.RaiseFence.GetFence()))
+	case *pdpb.Order_Mark:
+		return w.proposeSplit(h, command.Mark, instr.Shard, step.Mark.GetConfIndex())
+	case *pdpb.Order_EndShard:
+		return w.proposeSplit(h, command.EndShard, instr.Shard, step.EndShard.GetConfIndex())
 	case *pdpb.Order_Admit:
 		h.raft.Join(ident.PeerID(step.Admit.Peer))
 	case *pdpb.Order_Transfer:

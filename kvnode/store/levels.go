@@ -48,7 +48,7 @@ func (w *worker) raiseLevels() {
 	for _, h := range w.byShard {
 		current := h.level.load()
 		s.NoteClusterLevel(current)
-		if current >= target || budget == 0 || h.raising || !h.raft.Leads() || !s.membersSupport(h, target) {
+		if current >= target || budget == 0 || h.raising || !h.raft.Leads() || h.raft.Ended() || !s.membersSupport(h, target) {
 			continue
 		}
 		budget--

@@ -15,6 +15,7 @@ const (
 	phaseAbsent    phase = "absent"
 	phaseReserving phase = "reserving" // its ID is being written to the catalogue
 	phaseReserved  phase = "reserved"  // it has an ID that never acted, and no data
+	phaseBuilding  phase = "building"  // likewise, and a split copies its parent for it (S6)
 	phaseForming   phase = "forming"   // its log and its space are being created
 	phaseRunning   phase = "running"   // a worker drives it
 	phaseSealing   phase = "sealing"   // its seal is being written (R19)
@@ -25,9 +26,10 @@ const (
 // transitions lists the phases that may follow each phase (S2).
 var transitions = map[phase][]phase{
 	phaseAbsent:    {phaseReserving, phaseForming, phaseSealing},
-	phaseReserving: {phaseReserved},
+	phaseReserving: {phaseReserved, phaseBuilding},
+	phaseBuilding:  {phaseForming, phaseSealing, phaseDropping},
 	phaseReserved:  {phaseForming, phaseSealing, phaseDropping},
-	phaseForming:   {phaseRunning, phaseAbsent, phaseReserved, phaseSealed}, // a failure restores the previous phase
+	phaseForming:   {phaseRunning, phaseAbsent, phaseReserved, phaseBuilding, phaseSealed}, // a failure restores the previous phase
 	phaseRunning:   {phaseSealing, phaseDropping},
 	phaseSealing:   {phaseSealed, phaseDropping}, // an earlier Discard reaches the worker first
 	phaseSealed:    {phaseReserving, phaseForming, phaseSealing, phaseDropping},
@@ -44,13 +46,16 @@ type lifecycle struct {
 	request *snapshotRequest
 	// incoming is the snapshot being received. It may outlast the replica.
 	incoming *incomingSnapshot
+	// hold is used while a child is building. Rescuing is set while it is copied from its parent.
+	hold     copyHold
+	rescuing bool
 }
 
 // reported is what the store reports of a replica; at most one field is set. A
 // busy replica keeps that of its previous phase or has none, because a new
 // phase is reported only once it is durable (S3).
 type reported struct {
-	reserved *localpb.Replica
+	reserved *localpb.Replica // also of a building child
 	running  *replicaHandle
 	sealed   *sealedReplica
 }
@@ -81,6 +86,7 @@ func (s *Store) become(l *lifecycle, next phase) {
 func (s *Store) prune(l *lifecycle) {
 	if l.phase == phaseAbsent && l.incoming == nil {
 		delete(s.replicas, l.shard)
+		delete(s.refusedSplits, l.shard)
 	}
 }
 

@@ -53,10 +53,11 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 
 // form starts a generation: the first from an empty reserved replica, a later one from a
 // sealed replica at the formation's base (R20). A replica that missed the end of its
-// generation is sealed first.
+// generation is sealed first, and so is a child that must begin without its copy (S17).
 func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
 	h, d := l.running, l.sealed
 	switch row := l.reserved; {
+	case l.phase == phaseBuilding && s.holdsCopy(l, promised):
 	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
 		s.adopt(l, promised)
 	case row != nil && promised.Generation == 1:
@@ -122,6 +123,7 @@ type creation struct {
 	space, former engine.Space
 	writeState    bool
 	incoming      *incomingSnapshot // the snapshot that supplied the space, if any
+	origin        *splitChild       // the split that supplied it, if any
 	rejoinReason  string            // see replicaHandle
 	damage        *localpb.Damage
 	maxVote       uint64
@@ -259,10 +261,17 @@ func (e *created) handle(w *worker) {
 	h.raft = replica
 	replica.Durable(e.state.Applied.Index) // commitCreation synced it
 	w.addReplica(h)
+	if e.origin != nil {
+		e.origin.begun.Store(true) // before the phase changes, or the split would drop the space
+	}
 	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)
 	if e.incoming != nil {
 		e.incoming.releaseSlot()
 		e.incoming.done(true)
+	}
+	if e.origin != nil {
+		w.childBegun(h)
+		return
 	}
 	// The first member campaigns at once, which saves a new group an election timeout.
 	if len(e.conf.Voters) > 0 && e.conf.Voters[0] == uint64(id.Peer) && w.checkPermit(h) {
@@ -281,6 +290,7 @@ func (e *created) abandon() {
 // addReplica makes the worker drive a replica.
 func (w *worker) addReplica(h *replicaHandle) {
 	h.publishApplied(h.machine.State(), h.machine.NextDue())
+	h.publishEnd(h.machine.Configuration().End)
 	w.store.NoteClusterLevel(h.level.load())
 	w.replicas[h.shard] = h
 	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *replicaHandle, id ident.ShardID) int {

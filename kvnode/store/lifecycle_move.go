@@ -32,7 +32,7 @@ func (s *Store) create(l *lifecycle, promised *metapb.Shard) {
 		s.workerOf(l.shard).inbox.post(discard{l.shard, h.raft.Identity().Peer})
 	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
 		s.removeSealed(l)
-	case l.phase == phaseReserved:
+	case l.reserved != nil:
 		s.removeReserved(l)
 	case l.phase == phaseAbsent:
 		s.createEmpty(promised)
@@ -56,7 +56,7 @@ func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 		return
 	}
 	switch {
-	case l.phase == phaseReserved && ident.PeerID(l.reserved.Peer) == peer:
+	case l.reserved != nil && ident.PeerID(l.reserved.Peer) == peer:
 		s.removeReserved(l)
 	case l.phase == phaseSealed && ident.PeerID(l.sealed.row.Peer) == peer:
 		s.removeSealed(l)

@@ -62,8 +62,12 @@ func (s *Store) resume() error {
 	if err := s.recordResumed(renamed, kept); err != nil {
 		return err
 	}
+	ofSplits, err := s.resumeSplits(rows)
+	if err != nil {
+		return err
+	}
 	for _, space := range s.config.Engine.Spaces() {
-		if space != engine.Local && !inCatalogue(rows, space) {
+		if space != engine.Local && !inCatalogue(rows, space) && !slices.Contains(ofSplits, space) {
 			if err := s.config.Engine.DropSpace(space); err != nil {
 				return fmt.Errorf("drop a space that no replica uses: %w", err)
 			}
@@ -88,6 +92,8 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
 		s.replicas[id] = &lifecycle{shard: id, phase: phaseReserved, reported: reported{reserved: row}}
 		return false, nil
+	case localpb.ReplicaState_REPLICA_STATE_BUILDING:
+		return s.resumeBuilding(row, k), nil
 	case localpb.ReplicaState_REPLICA_STATE_SEALED:
 		return s.resumeSealed(row, k)
 	case localpb.ReplicaState_REPLICA_STATE_RUNNING:

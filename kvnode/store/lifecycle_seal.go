@@ -59,7 +59,7 @@ func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, at
 		s.recordSeal(l, &next)
 	default:
 		row := &localpb.Replica{Shard: proto.CloneOf(promised)}
-		if l.phase == phaseReserved {
+		if l.reserved != nil {
 			row.Peer = l.reserved.Peer // it has never acted
 		} else {
 			row.Peer = uint64(s.newReplicaID())

@@ -20,6 +20,8 @@ type metrics struct {
 	snapshotsReceived prometheus.Counter
 	sentBytes         prometheus.Counter
 	receivedBytes     prometheus.Counter
+
+	splits splitMetrics
 }
 
 func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics {

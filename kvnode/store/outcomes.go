@@ -7,10 +7,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// responseOf reports the outcome of a command. Two refusals carry what only the store knows.
+// responseOf reports the outcome of a command. Three refusals carry what only the store knows.
 func responseOf(r *Request, c *command.Command, out *effect.Outcome) *kvpb.Response {
 	if out.Refusal == effect.AboveLevel {
 		return kvpb.ErrorResponse(aboveLevel(r.replica, c.Level()))
+	}
+	if out.Refusal == effect.ShardEnded {
+		return kvpb.ErrorResponse(r.replica.ended())
 	}
 	response := write.Response(c, out, r.shard())
 	if out.Refusal == effect.SessionExpired {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -32,13 +33,18 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 		case l.running != nil:
 			report := l.running.report()
 			l.reportSnapshots(report)
+			s.reportSplit(l, report)
 			reports = append(reports, report)
 		case l.reserved != nil:
-			reports = append(reports, &pdpb.ReplicaReport{
-				Shard: uint64(l.shard), Peer: l.reserved.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED,
-			})
+			report := &pdpb.ReplicaReport{Shard: uint64(l.shard), Peer: l.reserved.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED}
+			if l.reserved.State == localpb.ReplicaState_REPLICA_STATE_BUILDING {
+				report.State = pdpb.ReplicaState_REPLICA_STATE_BUILDING
+			}
+			reports = append(reports, report)
 		case l.sealed != nil:
-			reports = append(reports, l.sealed.report())
+			report := l.sealed.report()
+			s.reportSplit(l, report)
+			reports = append(reports, report)
 		}
 	}
 	slices.SortFunc(reports, func(a, b *pdpb.ReplicaReport) int { return int(int64(a.Shard) - int64(b.Shard)) })
@@ -132,7 +138,7 @@ func peers(c *fsm.Configuration) []*metapb.Peer {
 func (s *Store) Rejoining() []string {
 	var texts []string
 	for _, r := range s.Report() {
-		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING {
+		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard { // an ended shard admits none
 			texts = append(texts, fmt.Sprintf("shard %d, replica %v: %s", r.Shard, ident.PeerID(r.Peer), r.Reason))
 		}
 	}

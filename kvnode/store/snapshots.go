@@ -50,6 +50,10 @@ func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
 		return // Raft learns the outcome of the one in transit
 	}
 	h.view.Retain()
+	if h.raft.Ended() {
+		j.End(errEnded)
+		return
+	}
 	if c := w.store.config.Snapshots; c == nil || !c.Carry(j) {
 		j.End(errSendLimit)
 	}
@@ -334,6 +338,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 	w.store.mu.Unlock()
 	former.Release()
 	h.publishApplied(e.state, e.nextDue) // no race: the replica has no runs to apply before Installed
+	h.publishEnd(e.conf.End)
 	h.raft.Installed(e.conf, &w.out)
 	h.publishStatus()
 	w.store.log.Info("snapshot installed", "shard", h.shard, "replica", e.incoming.header.To,

@@ -35,6 +35,11 @@ func (h StepDriver) Read() bool {
 	return runIfSignaled(h.s.readers.jobs.signal, func() { h.s.readers.serve(h.s.readers.nextBatch(nil)) })
 }
 
+// Copy steps the copier.
+func (h StepDriver) Copy() bool {
+	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
+}
+
 // Quiesced reports whether the store's replica of a shard is quiesced.
 func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	r := h.s.workerOf(id).replicas[id]

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Store hosts replicas. Open it, Start it, Close it.
@@ -58,6 +59,7 @@ type Store struct {
 	appliers []*applier
 	recorder *recorder
 	readers  *readers
+	copier   *copier
 
 	inFlight      atomic.Int64   // bytes of requests not answered
 	commits       latencyAverage // of the engine
@@ -86,6 +88,9 @@ type Store struct {
 	incomingCount int    // records with an incoming snapshot
 	driverTerm    uint64 // the highest seen of a placement driver
 	stopping      bool
+	// splits are by parent. RefusedSplits holds the report of an attempt that was not prepared.
+	splits        map[ident.ShardID]*split
+	refusedSplits map[ident.ShardID]*pdpb.SplitReport
 
 	stop  context.CancelFunc
 	loops sync.WaitGroup
@@ -101,9 +106,12 @@ func Open(c Config) (*Store, error) {
 		config: c, log: c.Log, change: newSignal(), syncNow: newSignal(), departed: newSignal(),
 		replicas: map[ident.ShardID]*lifecycle{},
 		stop:     func() {},
+		splits:   map[ident.ShardID]*split{}, refusedSplits: map[ident.ShardID]*pdpb.SplitReport{},
 	}
 	s.config.Raft.Latest = s.maxShardTime
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
+	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)
+	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -127,7 +135,7 @@ func Open(c Config) (*Store, error) {
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	loops := []func(context.Context){s.recorder.run, s.tickLoop, s.syncLoop}
+	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop}
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
@@ -268,6 +276,7 @@ func (s *Store) release() {
 		w.close()
 		w.applier.close()
 	}
+	s.copier.close()
 	for _, r := range s.readers.jobs.drain(nil) {
 		r.read.View.Release()
 		r.refuse(s.shuttingDown(r.shard()))

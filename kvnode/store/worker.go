@@ -117,6 +117,7 @@ func (w *worker) tick() {
 	w.tickReplicas()
 	w.requestSnapshots()
 	w.raiseLevels()
+	w.reviewSplits()
 }
 
 // checkTicks is the interval at which a worker checks its files.
@@ -209,8 +210,11 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkStamp(r); d != nil {
 		return d
 	}
-	if d := r.prepare(); d != nil || r.isRead() {
+	if d := r.prepare(); d != nil {
 		return d
+	}
+	if r.isRead() {
+		return h.checkReadHash(r)
 	}
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
 		return d
@@ -360,6 +364,10 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
 	h := r.replica
+	if h.end.Load() != nil { // the children may have newer values (S13)
+		r.refuse(h.ended())
+		return
+	}
 	r.at = h.readTime(r.at)
 	h.view.Retain()
 	q.View = h.view

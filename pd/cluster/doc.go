@@ -20,6 +20,8 @@
 //	a store's instructions; joining and leaving     forming.go; moving.go
 //	when a recovery starts, and its timeouts        outage.go
 //	the state it starts from; a forced recovery     reforming.go; recovery.go
+//	when a split is refused; its steps              split_begin.go; split.go, split_instructions.go
+//	its progress and issues; recovery during it     split_progress.go; split_recovery.go
 //	when the feature level rises; the delay         levels.go; pd/placement/rules.go (RaiseAfter)
 //	whether a store may stop                        stopping.go, stopping_grant.go
 //	broken links; members of other clusters         links.go; foreign.go

@@ -23,21 +23,19 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	}
 	var instructions []*pdpb.Order
 	for _, sh := range v.shardsOf(s) {
-		instr := sh.instruction(s)
-		if instr == nil {
-			instr = v.admission(sh, s)
-		}
-		if instr != nil && len(instructions) < maxInstructions {
+		instr := cmp.Or(v.rescue(sh, s), sh.instruction(s), v.admission(sh, s), v.splitInstruction(sh, s))
+		if instr != nil {
 			instructions = append(instructions, instr)
 		}
 	}
+	instructions = append(instructions, v.discards(s)...)
 	for _, instr := range s.scheduled {
-		// It may have been recovered since.
-		if sh := v.shards[ident.ShardID(instr.Shard.Id)]; sh.record.Generation == instr.Shard.Generation && len(instructions) < maxInstructions {
+		// It may have been recovered or split since.
+		if sh := v.shards[ident.ShardID(instr.Shard.Id)]; sh != nil && sh.record.Generation == instr.Shard.Generation {
 			instructions = append(instructions, instr)
 		}
 	}
-	return instructions
+	return instructions[:min(maxInstructions, len(instructions))]
 }
 
 // NeedsCoordinator reports whether a shard of the store needs a new record, so that the coordinator
@@ -51,7 +49,7 @@ func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 			return true
 		}
 	}
-	return false
+	return len(v.SplitSteps(now)) > 0
 }
 
 // shardsOf lists, by id, the shards for which the store is allowed or has a replica. Its
@@ -204,6 +202,8 @@ func (sh *shard) begins(id ident.StoreID) bool {
 	return sh.isMember(id) || sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id
 }
 
-// ahead reports whether stores have gone on to a generation that was never
-// recorded: etcd was restored from an old copy. Nothing may be planned then.
-func (sh *shard) ahead() bool { return sh.leaderView.leaderTerm.generation > sh.record.Generation }
+// ahead reports whether stores have gone on to a generation, or split the shard, without a
+// record of it: etcd was restored from an old copy. Nothing may be planned then.
+func (sh *shard) ahead() bool {
+	return sh.leaderView.leaderTerm.generation > sh.record.Generation || sh.endedUnrecorded()
+}

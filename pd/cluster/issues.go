@@ -30,6 +30,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findLeaderless(now)...)
 	all = append(all, v.findOrphans(now)...)
 	all = append(all, v.findLosses(now)...)
+	all = append(all, v.findSplits(now)...)
 	all = append(all, v.findWaiting(now)...)
 	all = append(all, v.findStores(now)...)
 	all = append(all, v.findIdle(now)...)
@@ -57,7 +58,10 @@ func (v *View) findUnheard(now time.Time) []Issue {
 func (v *View) findAhead() []Issue {
 	var all []Issue
 	for _, sh := range v.sortedShards() {
-		if sh.ahead() {
+		if sh.endedUnrecorded() {
+			all = append(all, issuef("shard %v has split, but etcd does not record that: etcd was restored from an old copy; nothing is scheduled",
+				sh.id()).do("restore the newest copy of etcd"))
+		} else if sh.ahead() {
 			all = append(all, issuef(
 				"shard %v runs in generation %d, but etcd records only generation %d: etcd was restored from an old copy; the shard is not scheduled",
 				sh.id(), sh.leaderView.leaderTerm.generation, sh.record.Generation).do("restore the newest copy of etcd"))
@@ -116,6 +120,9 @@ func (v *View) leaderless(sh *shard, now time.Time) bool {
 
 // whyLeaderless returns the cause and the remedy.
 func (v *View) whyLeaderless(sh *shard, links BrokenLinks, now time.Time) (why, todo string) {
+	if why, todo := v.whyStateless(sh, now); why != "" {
+		return why, todo
+	}
 	if why, todo := v.whyDown(sh, now); why != "" {
 		return why, todo
 	}
@@ -228,6 +235,9 @@ func (v *View) findReplicas() []Issue {
 	for _, s := range v.sortedStores() {
 		var joining, behind []ident.ShardID
 		for _, id := range slices.Sorted(maps.Keys(s.replicas)) {
+			if v.dormant[id] != nil {
+				continue
+			}
 			switch s.replicas[id].State {
 			case pdpb.ReplicaState_REPLICA_STATE_JOINING:
 				joining = append(joining, id)

@@ -62,16 +62,16 @@ func (v *View) Resolutions(now time.Time) []*metapb.Shard {
 
 func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 	switch {
-	case sh.record.Generation == 0 || sh.ahead():
+	case sh.record.Generation == 0 || sh.ahead() || sh.endProven():
 		return nil
 	case !sh.sealing():
 		if !v.outage(sh, now) {
 			return nil
 		}
-		return sh.sealed(nil)
+		return voidBuilding(sh.sealed(nil), now)
 	}
 	if c := v.choose(sh, now); c.formation != nil {
-		return sh.reformed(c.formation)
+		return voidReady(sh.reformed(c.formation), now)
 	}
 	if v.shouldAbandon(sh, now) {
 		return sh.retired()

@@ -53,6 +53,9 @@ func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []iden
 // Recovery is a dry run of a forced recovery: its effect, possible loss and obstacle.
 func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *pdpb.RecoverShardResponse {
 	sh := v.shards[id]
+	if ended := v.dormant[id]; ended != nil && ended.record.Split.Ended() {
+		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: "it has split: recover " + childrenInWords(ended.record.Split) + " instead"}
+	}
 	if sh == nil {
 		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: fmt.Sprintf("there is no shard %v", id)}
 	}
@@ -85,11 +88,15 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 			r.Loss = append(r.Loss, fmt.Sprintf("what store %v had synced and its disk has lost: %s", store, text))
 		}
 	}
-	if base == nil {
+	if base != nil {
+		r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.nextGeneration(), base.Applied))
+	} else if !v.describeRescue(sh, r, now) {
 		r.Obstacle = "no store that answers has any state of the shard"
 		return r
 	}
-	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.record.Generation+1, base.Applied))
+	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY && len(dead) > 0 {
+		r.Loss = append(r.Loss, fmt.Sprintf("every write to %s, if the shard's split had ended on the dead stores", childrenInWords(sh.record.Split)))
+	}
 	if len(absent) > 0 {
 		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", storesInWords(absent)))
 	}
@@ -106,6 +113,8 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 		return "it has never been formed"
 	case sh.ahead():
 		return "stores run a generation that etcd does not record: restore the placement driver's data first"
+	case sh.endProven():
+		return "it has just split"
 	case v.led(sh, now):
 		return "it has a leader"
 	case now.Sub(sh.lastLed) < v.timing.Leaderless:
@@ -139,7 +148,7 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 	if responding == 0 {
 		return "none of its stores answers"
 	}
-	if !sh.sealing() && len(silent)+len(dead) == 0 && !v.leaderImpossible(sh, now) {
+	if !sh.sealing() && len(silent)+len(dead) == 0 && !v.leaderImpossible(sh, now) && !v.stateless(sh, now) {
 		return "all its stores answer and can still elect a leader: look at their logs"
 	}
 	return ""
@@ -167,14 +176,14 @@ func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint3
 }
 
 // Recovered returns the record that stores a forced recovery.
-func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID) *metapb.Shard {
+func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID, now time.Time) *metapb.Shard {
 	sh := v.shards[id]
 	accepted := &metapb.Recovery{}
 	for _, store := range dead {
 		accepted.DeadStores = append(accepted.DeadStores, uint64(store))
 	}
 	if !sh.sealing() {
-		return sh.sealed(accepted)
+		return voidBuilding(sh.sealed(accepted), now)
 	}
 	next := proto.CloneOf(sh.record)
 	next.Seal.Recovery = accepted

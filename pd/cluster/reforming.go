@@ -154,8 +154,11 @@ func (sh *shard) moving(sealed []sealReport) string {
 // never acts again, and rejoins with a new one when its store is back. Stores declared dead
 // are left out.
 func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
+	if base.Applied == 0 && sh.record.Parent != 0 {
+		return nil, "it comes from a split, and no sealed store has its state"
+	}
 	f := &metapb.Formation{
-		Generation: sh.record.Generation + 1, BaseIndex: base.Applied, BaseTerm: base.Sealed.AppliedTerm,
+		Generation: sh.nextGeneration(), BaseIndex: base.Applied, BaseTerm: base.Sealed.AppliedTerm,
 		Source: uint64(base.store), AtMs: uint64(now.UnixMilli()),
 	}
 	if f.BaseIndex == 0 {
@@ -165,7 +168,11 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	for _, t := range sealed {
 		names[uint64(t.store)] = t.Peer
 	}
-	for _, p := range sh.votersAt(base) {
+	voters := v.rescuedVoters(sh, base, sealed)
+	if voters == nil {
+		voters = sh.votersAt(base)
+	}
+	for _, p := range voters {
 		store := ident.StoreID(p.Store)
 		if slices.Contains(dead, store) {
 			continue

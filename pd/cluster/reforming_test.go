@@ -307,7 +307,7 @@ func TestAnAdministratorMayAcceptALoss(t *testing.T) {
 	if text := strings.Join(said.Loss, "\n"); !strings.Contains(text, "only store 1 had applied") {
 		t.Errorf("it may cost %q", text)
 	}
-	w.ApplyShard(w.Recovered(1, nil), w.now)
+	w.ApplyShard(w.Recovered(1, nil, w.now), w.now)
 	f := w.resolveOnce()
 	w.wants(f.Formation.BaseIndex, 7)
 	w.wants(len(f.Formation.Members), 3)
@@ -335,7 +335,7 @@ func TestAMinorityNeedsTheOthersDeclaredDead(t *testing.T) {
 		t.Errorf("it may cost %v", said.Loss)
 	}
 	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), false)
-	w.ApplyShard(w.Recovered(1, dead), w.now)
+	w.ApplyShard(w.Recovered(1, dead, w.now), w.now)
 	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), true)
 	w.wants(w.Accepted(1, dead[:1], said.Generation, said.Attempt), false)
 	w.wants(w.instructions(1), "Seal 1")

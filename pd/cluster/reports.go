@@ -105,9 +105,10 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 }
 
 func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) {
+	v.noteEnd(r.End)
 	sh := v.shards[ident.ShardID(r.Shard)]
 	switch {
-	case sh == nil || r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED:
+	case sh == nil || r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING:
 		return // not ours, or not in the shard yet
 	case r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED:
 		if !sh.isSealed(was) && sh.isSealed(r) {

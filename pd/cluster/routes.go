@@ -14,9 +14,9 @@ import (
 )
 
 // Routes returns the latest state of each route that changed after version from, or the whole
-// table if from belongs to another term. Nil means no change.
+// table if from belongs to another term or precedes a split. Nil means no change.
 func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate {
-	full := from.GetRevision() != v.revision || from.GetCounter() > v.changes
+	full := from.GetRevision() != v.revision || from.GetCounter() > v.changes || from.GetCounter() < v.rangesChanged
 	seen := from.GetCounter()
 	if !full && seen == v.changes {
 		return nil
@@ -102,6 +102,10 @@ func (v *View) touchDirectory() {
 
 // refreshRoute counts a change if the shard's route is no longer what it was.
 func (v *View) refreshRoute(sh *shard) {
+	if !sh.record.Serves() {
+		sh.route = &pdpb.Route{Shard: sh.record.Id, Range: sh.record.Range, Epoch: &metapb.Epoch{Generation: sh.record.Generation, Version: sh.record.Version}}
+		return
+	}
 	route := sh.currentRoute()
 	if proto.Equal(route, sh.route) {
 		return

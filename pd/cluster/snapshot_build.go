@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -40,7 +41,7 @@ func (v *View) unsettled(now time.Time) string {
 	}
 	for _, sh := range v.shards {
 		if sh.ahead() { // etcd may have lost other records too (R40)
-			return "etcd was restored from an old copy: shards run in generations that etcd does not record"
+			return "etcd was restored from an old copy: shards run in generations that etcd does not record, or have split"
 		}
 	}
 	for _, s := range v.stores {
@@ -130,6 +131,8 @@ func (sh *shard) whyBlocked() string {
 		return "it runs in a generation that etcd does not record: etcd was restored from an old copy"
 	case sh.sealing():
 		return "it lost its majority and is being recovered"
+	case sh.record.Split.Pending():
+		return fmt.Sprintf("it is being split by operation %d", sh.record.Split.Operation)
 	case sh.leaderView.conf.generation != sh.record.Generation:
 		return "its leader has not reported yet"
 	}

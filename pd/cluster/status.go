@@ -185,12 +185,9 @@ func (v *View) leaderships(s *store) (n uint32) {
 func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardStatus {
 	var all []*pdpb.ShardStatus
 	reporting, links := v.reporting(ids), v.brokenLinks(now)
-	for _, sh := range v.sortedShards() {
-		if len(ids) > 0 && !slices.Contains(ids, sh.id()) {
-			continue
-		}
-		status := &pdpb.ShardStatus{Shard: sh.record, Route: sh.route}
-		if v.leaderless(sh, now) {
+	for _, sh := range v.listed(ids) {
+		status := &pdpb.ShardStatus{Shard: sh.record, Route: sh.route, Split: v.SplitProgress(sh.id(), now)}
+		if sh.record.Serves() && v.leaderless(sh, now) {
 			why, todo := v.whyLeaderless(sh, links, now)
 			status.Outage = strings.TrimSuffix(why+"; "+todo, "; ")
 		}
@@ -204,6 +201,20 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 		all = append(all, status)
 	}
 	return all
+}
+
+// listed returns the named shards, whether or not they serve, or else all that do.
+func (v *View) listed(ids []ident.ShardID) []*shard {
+	if len(ids) == 0 {
+		return v.sortedShards()
+	}
+	named := map[ident.ShardID]*shard{}
+	for _, id := range ids {
+		if sh := v.anyShard(id); sh != nil {
+			named[id] = sh
+		}
+	}
+	return sortShards(named)
 }
 
 // reporting returns the stores, by id, that reported a replica of each given shard, or of all

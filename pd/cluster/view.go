@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,8 +33,8 @@ const (
 //  1. New starts a term, and ApplyStore and ApplyShard load the records.
 //  2. Connect opens a store's session, and ApplyReport takes its reports. The first is full, the
 //     others list what changed.
-//  3. Instructions and Routes say what to send. Due, Resolutions and DueLevel propose the next
-//     records, and Snapshot gives the schedulers their input.
+//  3. Instructions and Routes say what to send. Due, Resolutions, SplitSteps and DueLevel propose
+//     the next records, and Snapshot gives the schedulers their input.
 //  4. The owner writes a proposed record to etcd, and then applies it as in step 1.
 //
 // Invariants:
@@ -66,7 +67,10 @@ type View struct {
 	replicas int
 
 	stores map[ident.StoreID]*store
-	shards map[ident.ShardID]*shard
+	// shards are those that serve, dormant the others. Splits are the parents, in either, of the
+	// splits under way (split.go).
+	shards, dormant, splits map[ident.ShardID]*shard
+	splitLimits             SplitLimits
 	// sorted caches the shards sorted by id; nil if stale.
 	sorted []*shard
 	// medianWrite is the median write latency of the stores at the last cluster snapshot.
@@ -94,6 +98,8 @@ type View struct {
 	// directory (stores, drivers, routers) keep the count of their last change.
 	changes          uint64
 	directoryChanged uint64
+	// rangesChanged is the count at which one shard last took over the range of another.
+	rangesChanged uint64
 }
 
 // Attachment names a router for as long as it stays attached.
@@ -140,6 +146,9 @@ type shard struct {
 	traffic                traffic
 	// away is since when each member has been missing from its connected store.
 	away map[ident.PeerID]time.Time
+	// end is the newest proof that the shard has ended in a split.
+	end  *pdpb.EndProof
+	pace splitPace
 
 	route   *pdpb.Route
 	changed uint64
@@ -156,6 +165,8 @@ func New(cluster ident.ClusterID, settings *pdpb.ClusterSettings, revision uint6
 		downAfter: DefaultDownAfter,
 		stores:    make(map[ident.StoreID]*store),
 		shards:    make(map[ident.ShardID]*shard),
+		dormant:   make(map[ident.ShardID]*shard),
+		splits:    make(map[ident.ShardID]*shard),
 		routers:   make(map[Attachment]*pdpb.RouterReport),
 		roster:    make(map[RouterID]rosterEntry),
 	}
@@ -209,12 +220,11 @@ func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 // ApplyShard applies a shard's record.
 func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	id := ident.ShardID(record.Id)
-	sh := v.shards[id]
+	sh := v.anyShard(id)
 	if sh == nil {
 		sh = &shard{}
-		v.shards[id] = sh
-		v.sorted = nil
 	}
+	was := sh.record
 	if sh.record == nil || sh.record.Generation < record.Generation {
 		sh.lastLed = now
 	}
@@ -227,8 +237,9 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 		}
 	}
 	sh.record, sh.updatedAt = record, now
+	v.file(sh, was, now)
 	for _, host := range record.Stores {
-		if s := v.stores[ident.StoreID(host)]; s != nil {
+		if s := v.stores[ident.StoreID(host)]; s != nil && record.Serves() {
 			s.hosts[id] = sh
 		}
 	}
@@ -296,14 +307,14 @@ func (v *View) sortedStores() []*store {
 
 // sortedShards lists the shards by id. Callers must not modify the list.
 func (v *View) sortedShards() []*shard {
-	if v.sorted != nil || len(v.shards) == 0 {
-		return v.sorted
+	if v.sorted == nil {
+		v.sorted = sortShards(v.shards)
 	}
-	for _, sh := range v.shards {
-		v.sorted = append(v.sorted, sh)
-	}
-	slices.SortFunc(v.sorted, func(a, b *shard) int { return cmp.Compare(a.id(), b.id()) })
 	return v.sorted
+}
+
+func sortShards(shards map[ident.ShardID]*shard) []*shard {
+	return slices.SortedFunc(maps.Values(shards), func(a, b *shard) int { return cmp.Compare(a.id(), b.id()) })
 }
 
 func (s *store) id() ident.StoreID  { return ident.StoreID(s.record.Id) }

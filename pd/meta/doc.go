@@ -20,6 +20,7 @@
 //	a new cluster and its first shards             bootstrap.go
 //	the default number of shards and first stores  pd/cmd/miruvor-pd/flags.go, pd/config.go
 //	a shard's record: formed; moved; recovered     forming.go; moving.go; resolving.go
+//	the steps of a split; new shard IDs            split.go
 //	stored settings; users and roles               config.go; access.go
 //	the stop grant, the list of routers            processes.go
 //	how long a stop grant lasts                    pd/cluster/stopping_grant.go

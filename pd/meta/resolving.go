@@ -96,12 +96,17 @@ func (t *Term) resolve(ctx context.Context, resolved []Resolved, conditions []cl
 // check asserts that the next record reverts nothing in the previous one.
 func (r *Resolved) check() {
 	was, next := r.Shard, r.Next
-	invariant.True(next.Id == was.Id && next.Version == was.Version && proto.Equal(next.Range, was.Range),
+	r.checkSplit()
+	version, following := was.Version, was.Generation+1
+	if r.overrulesSplit() {
+		version, following = version+2, following+1
+	}
+	invariant.True(next.Id == was.Id && next.Version == version && proto.Equal(next.Range, was.Range),
 		"the next record of shard %d is that of another", was.Id)
 	invariant.True(next.GetSeal().GetAttempt() >= was.GetSeal().GetAttempt(), "shard %d goes back to an earlier attempt", was.Id)
 	switch next.Generation {
 	case was.Generation:
-	case was.Generation + 1:
+	case following:
 		checkMembers(next.Formation)
 		invariant.True(was.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING,
 			"shard %d is recovered before its generation %d has ended", was.Id, was.Generation)

@@ -33,12 +33,17 @@ func (c *Controller) Take(op *Operation, now time.Time) error {
 		return fmt.Errorf("operation %d of %s is running for shard %v: %s; wait for it or cancel it",
 			other.Number, other.By, op.Shard, other.Why)
 	}
-	c.last++
-	op.Number = c.last
+	op.Number = c.NextNumber()
 	op.Began = now
 	op.since = now
 	c.running[op.Shard] = op
 	return nil
+}
+
+// NextNumber takes a number. A split gets one too, although its state is in etcd.
+func (c *Controller) NextNumber() uint64 {
+	c.last++
+	return c.last
 }
 
 // Last is the highest number given.

@@ -28,6 +28,7 @@ import (
 //	  signedNumber: number (zigzag)    whenOnly: when (u8)
 //	  fenceOnly: term, number          writesOnly: count, and as many commands
 //	  numberAndWrites: number, count, and as many commands
+//	  planAndValue: term and number of the fence, number, length, value
 //	IfVersion: version                 IfValue: length, value
 //	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
@@ -88,6 +89,10 @@ func (c *Command) AppendTo(b []byte) []byte {
 	case fenceOnly:
 		b = binary.AppendUvarint(b, c.Fence.Term)
 		b = binary.AppendUvarint(b, c.Fence.Number)
+	case planAndValue:
+		b = binary.AppendUvarint(b, c.Fence.Term)
+		b = binary.AppendUvarint(b, c.Fence.Number)
+		fallthrough
 	case numberAndValue:
 		b = appendBytes(binary.AppendUvarint(b, uint64(c.Number)), c.Value)
 	case whenOnly:
@@ -231,6 +236,9 @@ func (d *Decoder) command(c *Command) {
 		c.Number = d.varint()
 	case fenceOnly:
 		c.Fence = Fence{Term: d.uvarint(), Number: d.uvarint()}
+	case planAndValue:
+		c.Fence = Fence{Term: d.uvarint(), Number: d.uvarint()}
+		fallthrough
 	case numberAndValue:
 		c.Number, c.Value = int64(d.uvarint()), d.bytes()
 	case whenOnly:

@@ -122,7 +122,7 @@ type Session struct {
 }
 
 // Command is one mutation, of one key but for Batch, Txn, DeleteRange, RaiseFence,
-// Tick and RaiseLevel.
+// Tick, RaiseLevel, Mark and EndShard.
 type Command struct {
 	Kind           Kind
 	Atomic         bool // of a Batch or Txn
@@ -131,7 +131,7 @@ type Command struct {
 	Key            []byte
 	Value          []byte
 	Number         int64
-	Fence          Fence // of RaiseFence
+	Fence          Fence // of RaiseFence, Mark and EndShard
 	Condition      Condition
 	Expiry         Expiry
 	Session        Session

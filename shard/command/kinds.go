@@ -50,6 +50,12 @@ const (
 	Compare
 	// Read returns the record of Key, inside a Txn; its value only with ReturnPrevious.
 	Read
+	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key.
+	// Value describes the split to them. It is rejected if the shard's fence is above Fence, or
+	// if the index of its configuration is not Number.
+	Mark
+	// EndShard ends a shard, whose children begin with its state (S12). It is rejected like Mark.
+	EndShard
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -78,6 +84,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Txn:            {level: level.Transactions, operands: numberAndWrites, rewrites: true},
 	Compare:        {level: level.Transactions},
 	Read:           {level: level.Transactions},
+	Mark:           {level: level.Split, operands: planAndValue},
+	EndShard:       {level: level.Split, operands: planAndValue},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -91,6 +99,7 @@ const (
 	fenceOnly
 	writesOnly
 	numberAndWrites
+	planAndValue
 )
 
 // Name labels a client's write of one key in metrics and logs. Other kinds have none.

@@ -21,7 +21,9 @@ func (c *Command) Level() level.Level {
 }
 
 // Boundary reports whether the command must be alone in its entry (L5).
-func (c *Command) Boundary() bool { return c.Kind == RaiseLevel }
+func (c *Command) Boundary() bool {
+	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard
+}
 
 // IsBoundary reports whether an encoded entry has Header.Boundary set, without
 // decoding the rest.

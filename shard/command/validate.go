@@ -47,6 +47,8 @@ func (c *Command) checkKey() error {
 		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:
 		return c.checkRaiseLevel()
+	case Mark, EndShard:
+		return c.checkSplit()
 	case RaiseFence:
 		if len(c.Key) == 0 && !c.ReturnPrevious && c.Session == (Session{}) {
 			return nil

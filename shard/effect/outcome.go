@@ -119,4 +119,6 @@ const (
 	TxnTooLarge
 	// Unsupported: the evaluator does not know the kind of the command, or of one of its conditions.
 	Unsupported
+	// ShardEnded: the command follows the end of a shard that has split.
+	ShardEnded
 )

@@ -22,6 +22,8 @@ type Configuration struct {
 	Fence command.Fence
 	// Departed holds the highest removed ID of each store, ascending.
 	Departed []ident.PeerID
+	// End is set once the shard has ended in a split. Its members never change after that.
+	End *End
 }
 
 // Joint reports whether two majorities are needed.
@@ -98,7 +100,7 @@ func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raft
 
 // Reconfiguration is a change that the machine has applied.
 type Reconfiguration struct {
-	Change *raftpb.ConfChangeV2 // nil: only the fence rose
+	Change *raftpb.ConfChangeV2 // nil: only the fence rose, or the shard ended
 	Conf   Configuration
 }
 

@@ -17,5 +17,7 @@
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
 //	when expired keys are reaped                  kvnode/store/expiry.go
 //	valid membership changes                      plan.go, configuration.go
+//	a split: its end; what a child inherits       split_end.go; split_inherit.go
+//	its copy; the writes during the copy          split_copy.go; split_track.go
 //	version numbers                               versions.go
 package fsm

@@ -60,24 +60,32 @@ func (m *Machine) flushExpiryCount(b engine.Batch) {
 		return
 	}
 	m.expiry.stored = m.expiry.indexed
-	if m.expiry.stored == 0 {
-		b.Delete(m.view.Space(), keys.ExpiryCount)
-		return
-	}
-	b.Put(m.view.Space(), keys.ExpiryCount, binary.LittleEndian.AppendUint64(nil, m.expiry.stored))
+	putExpiryCount(b, m.view.Space(), m.expiry.stored)
 }
 
-func (m *Machine) loadExpiries() error {
-	value, ok, err := m.view.Get(keys.ExpiryCount)
+func putExpiryCount(b engine.Batch, space engine.Space, count uint64) {
+	if count == 0 {
+		b.Delete(space, keys.ExpiryCount)
+		return
+	}
+	b.Put(space, keys.ExpiryCount, binary.LittleEndian.AppendUint64(nil, count))
+}
+
+func (m *Machine) loadExpiries() (err error) {
+	m.expiry.stored, err = loadExpiryCount(m.view)
+	m.expiry.indexed = m.expiry.stored
+	return err
+}
+
+func loadExpiryCount(view engine.View) (uint64, error) {
+	value, ok, err := view.Get(keys.ExpiryCount)
 	if err != nil || !ok {
-		return err
+		return 0, err
 	}
 	if len(value) != 8 {
-		return fmt.Errorf("the number of expiries has %d bytes", len(value))
+		return 0, fmt.Errorf("the number of expiries has %d bytes", len(value))
 	}
-	m.expiry.stored = binary.LittleEndian.Uint64(value)
-	m.expiry.indexed = m.expiry.stored
-	return nil
+	return binary.LittleEndian.Uint64(value), nil
 }
 
 // NoneDue says that no record will ever expire.
@@ -85,7 +93,7 @@ const NoneDue = math.MaxUint64
 
 // NextDue is a time before which no record expires.
 func (m *Machine) NextDue() uint64 {
-	if m.loaded && m.expiry.indexed == 0 {
+	if m.loaded && m.expiry.indexed == 0 || m.conf.End != nil {
 		return NoneDue
 	}
 	return m.expiry.due
@@ -97,7 +105,7 @@ const MaxReap = 256
 // Due returns a command that reaps the records expired by now, or nil if there are none. It
 // must not be called while a batch is open.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
-	if err := m.load(); err != nil {
+	if err := m.load(); err != nil || m.conf.End != nil {
 		return nil, err
 	}
 	_, end := keys.Expiry.Bounds()

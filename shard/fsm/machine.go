@@ -40,6 +40,7 @@ import (
 //     between entries. After a crash each entry is thus applied wholly or not at all.
 //   - Each write consumes one version. A rollback returns the versions with the writes.
 //   - Nothing is applied beyond the change by which the replica left its group (R23).
+//   - After the end of the shard only the applied position moves (S12).
 //   - An error leaves the machine inconsistent, and it must not be used again.
 type Machine struct {
 	shard ident.ShardID
@@ -132,6 +133,9 @@ func (m *Machine) Flush(b engine.Batch) error {
 		return fmt.Errorf("shard %v: encode the configuration: %w", m.shard, err)
 	}
 	b.Put(m.view.Space(), keys.Configuration, conf)
+	if m.conf.End != nil {
+		b.Put(m.view.Space(), keys.End, m.conf.End.encode())
+	}
 	return nil
 }
 
@@ -178,6 +182,10 @@ func (m *Machine) raiseFence(f command.Fence, run *Run) {
 func (m *Machine) Committed() { m.overlay.clear() }
 
 func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) error {
+	if m.conf.End != nil {
+		refuseAfterEnd(proposals)
+		return nil
+	}
 	if e.Type != raftpb.EntryNormal {
 		return m.reconfigure(e, run)
 	}
@@ -193,7 +201,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			return err
 		}
 	}
-	m.sessions.writes = h.Count
+	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
 	m.evaluator.BytesWritten, m.bytesReturned = 0, 0
 	if err == nil {
 		m.state.Time = max(m.state.Time, h.Time)
@@ -210,6 +218,10 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 		if c.Kind == command.RaiseFence {
 			m.raiseFence(c.Fence, run)
+			continue
+		}
+		if c.Kind == command.Mark || c.Kind == command.EndShard {
+			m.applySplit(&c, e, run)
 			continue
 		}
 		outcome, err := m.applyOnce(&c, e.Index)

@@ -23,6 +23,8 @@ type Run struct {
 	// never learns their outcome.
 	Beyond []Bound
 	Time   uint64 // the shard's time after the run
+	// Marked is the value of a Mark that was not rejected. Such an entry is a run of its own.
+	Marked []byte
 }
 
 // Bound ties the proposals of one entry to its index.
@@ -59,5 +61,5 @@ func IsBoundary(e *raftpb.Entry) bool {
 }
 
 // Reconfigured reports whether the run, once it is applied, changed the members
-// or the fence.
+// or the fence, or ended the shard.
 func (r *Run) Reconfigured() bool { return len(r.Changes) > 0 }

@@ -21,10 +21,11 @@ import (
 //	  acknowledged, last: the highest that the client had sent by then
 //	  length, outcome; empty if it was too large to keep, or the record would be
 //
-// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else), refusal u8, version,
+// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else, 16 hashes), refusal u8, version,
 // expiry (of a Txn: its time), number (zigzag), length and text, the previous record, the number
 // of a batch's outcomes, and those, each with its length. The kind of the command is not stored,
-// and says what number and text mean (effect.Outcome.Result).
+// and says what number and text mean (effect.Outcome.Result). From level 4 on, the outcome of a
+// batch that is not atomic ends with the hash of each key (u32).
 const sessionFormat = 1
 
 var errShort = errors.New("truncated session record")
@@ -90,6 +91,7 @@ const (
 	outcomeExisted  = 2
 	outcomePrevious = 4
 	outcomeElse     = 8
+	outcomeHashes   = 16
 )
 
 // appendOutcome encodes the outcome of c.
@@ -140,19 +142,7 @@ func parseOutcome(b []byte, retry *command.Command) effect.Outcome {
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
 	r := parser{rest: b}
-	flags := r.byte()
-	o := effect.Outcome{Applied: flags&outcomeApplied != 0, Existed: flags&outcomeExisted != 0, Else: flags&outcomeElse != 0}
-	o.Refusal = effect.Refusal(r.byte())
-	o.Version = r.uvarint()
-	*timeField(retry.Kind, &o) = r.uvarint()
-	number := r.varint()
-	text := string(r.bytes())
-	o.SetResult(retry.Kind, number, text)
-	if flags&outcomePrevious != 0 {
-		previous, err := keys.ParseRecord(bytes.Clone(r.bytes()))
-		r.short = r.short || err != nil
-		o.Previous = &previous
-	}
+	o := r.outcomeHead(retry.Kind)
 	if n := r.uvarint(); n > 0 && n <= uint64(len(r.rest)) {
 		o.Writes = make([]effect.Outcome, n)
 		ops := o.Operations(retry)
@@ -164,6 +154,24 @@ func parseOutcome(b []byte, retry *command.Command) effect.Outcome {
 		}
 	}
 	invariant.True(!r.short, "cannot decode a stored outcome: %x", b)
+	return o
+}
+
+// outcomeHead decodes an outcome up to the number of its writes.
+func (r *parser) outcomeHead(kind command.Kind) effect.Outcome {
+	flags := r.byte()
+	o := effect.Outcome{Applied: flags&outcomeApplied != 0, Existed: flags&outcomeExisted != 0, Else: flags&outcomeElse != 0}
+	o.Refusal = effect.Refusal(r.byte())
+	o.Version = r.uvarint()
+	*timeField(kind, &o) = r.uvarint()
+	number := r.varint()
+	text := string(r.bytes())
+	o.SetResult(kind, number, text)
+	if flags&outcomePrevious != 0 {
+		previous, err := keys.ParseRecord(bytes.Clone(r.bytes()))
+		r.short = r.short || err != nil
+		o.Previous = &previous
+	}
 	return o
 }
 

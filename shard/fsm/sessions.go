@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -28,6 +29,7 @@ import (
 // replicas would diverge.
 type sessions struct {
 	limits  sessionLimits
+	level   level.Level // the shard's
 	floor   uint64
 	clients map[uint64]*sessionClient
 	// slots are the records, oldest first. Those before head or without refs are deleted.
@@ -100,7 +102,7 @@ func (s *sessions) lookup(retry *command.Command, now uint64) (out effect.Outcom
 	c := s.clients[of.Client]
 	if c != nil {
 		if k := c.outcomes.find(of.Sequence); k != nil {
-			return parseOutcome(k.slot.data[k.from:k.to], retry), true
+			return parseRetry(k.slot.data[k.from:k.to], retry, s.level), true
 		}
 		if of.Sequence < c.acknowledged {
 			return effect.Outcome{Refusal: effect.SessionExpired}, true
@@ -124,7 +126,7 @@ func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now ui
 		e.acknowledged = max(client.acknowledged, e.acknowledged)
 		e.last = max(client.last, e.last)
 	}
-	s.scratch = appendOutcome(s.scratch[:0], c, out)
+	s.scratch = appendHashes(appendOutcome(s.scratch[:0], c, out), c, s.level)
 	s.current.data = e.append(s.current.data, s.scratch)
 	s.insert(s.current, &e)
 }

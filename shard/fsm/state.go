@@ -159,10 +159,14 @@ func Load(view engine.View) (State, Configuration, error) {
 		return State{}, Configuration{}, fmt.Errorf("read the configuration: found %v: %w", ok, err)
 	}
 	c, err := parseConfiguration(conf)
+	if err != nil {
+		return State{}, Configuration{}, err
+	}
+	c.End, err = loadEnd(view)
 	return s, c, err
 }
 
-// LoadAt is Load from an iterator over the whole space.
+// LoadAt is Load from an iterator over the whole space, without the shard's end.
 func LoadAt(it engine.Iterator) (State, Configuration, error) {
 	value := func(key []byte) ([]byte, error) {
 		if it.SeekGE(key) && bytes.Equal(it.Key(), key) {

@@ -39,6 +39,8 @@ var (
 	Configuration = []byte{byte(Meta), 'c'}
 	// SessionFloor holds the time up to which sessions may have been evicted (u64).
 	SessionFloor = []byte{byte(Meta), 'f'}
+	// End holds the entry with which the shard ended in a split. It is absent until then.
+	End = []byte{byte(Meta), 'e'}
 	// ExpiryCount holds the number of keys under Expiry (u64). It is absent at zero, so that
 	// the contents of a space do not depend on batch boundaries.
 	ExpiryCount = []byte{byte(Meta), 'x'}

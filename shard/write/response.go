@@ -125,6 +125,8 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "concurrent writes produced %d MiB of values: retry", command.MaxOutput>>20)
 	case effect.AboveLevel:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command needs a higher feature level than shard %v has", shard)
+	case effect.ShardEnded:
+		return kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %v has split", shard)
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

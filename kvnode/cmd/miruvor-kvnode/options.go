@@ -63,7 +63,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.PDs, "pd", defaults.PDs, "`addresses` of the placement drivers, comma-separated")
 	f.StringVar(&c.RaftLogDir, "raft-log-dir", "", "`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
 	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 0, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB (default 1/16 of --memory, at most 256 MiB)")
-	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond, "`bytes` per second for all outgoing snapshots")
+	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond, "`bytes` per second for all outgoing snapshots, and for copying a shard that is split")
 	f.BoolVar(&c.NoQuiesce, "no-sleep", false, "do not quiesce idle shards; use the same value on all nodes")
 	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", defaults.MaxClockSkew, "stop leading if the clock differs from the median of the reachable nodes by more than this `time`")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")

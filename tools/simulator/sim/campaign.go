@@ -13,14 +13,18 @@ import (
 type Campaign struct {
 	From, Seeds    uint64
 	Verbose, Trace bool
-	Dir            string
-	Out            io.Writer
+	// Splits runs only seeds with splits: SplitSeeds is added to From.
+	Splits bool
+	Dir    string
+	Out    io.Writer
 }
 
 // Bounds of a campaign's extra work.
 const (
 	// Every nth seed runs twice to check determinism.
 	repeatEvery = 25
+	// Every nth seed is followed by one with splits.
+	splitEvery = 4
 	// Porcupine's time limit per key.
 	porcupineBudget = 20 * time.Millisecond
 )
@@ -34,12 +38,13 @@ func (c *Campaign) Run() error {
 	defer os.RemoveAll(dir)
 	began := time.Now()
 	var sum Result
-	for seed := c.From; seed < c.From+c.Seeds; seed++ {
+	seeds := c.seeds()
+	for i, seed := range seeds {
 		r := Run(seed, c.options(dir))
 		if c.Verbose {
 			c.printResult(&r)
 		}
-		if r.Failure == "" && (seed-c.From)%repeatEvery == 0 {
+		if r.Failure == "" && i%repeatEvery == 0 {
 			again := Run(seed, Options{Dir: dir})
 			if again.Hash != r.Hash || again.Failure != "" {
 				r.Failure = fmt.Sprintf("two runs of the seed differ: %016x and %016x %s", r.Hash, again.Hash, again.Failure)
@@ -51,10 +56,24 @@ func (c *Campaign) Run() error {
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
-		plural.Of(c.Seeds, "seed"), took.Seconds(), float64(c.Seeds)/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
-		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, float64(sum.Length)/float64(second), sum.Undecided)
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
+		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
+}
+
+func (c *Campaign) seeds() (all []uint64) {
+	from := c.From
+	if c.Splits {
+		from |= SplitSeeds
+	}
+	for i := range c.Seeds {
+		all = append(all, from+i)
+		if from < SplitSeeds && (i+1)%splitEvery == 0 {
+			all = append(all, SplitSeeds+from+i)
+		}
+	}
+	return all
 }
 
 func (c *Campaign) options(dir string) Options {
@@ -83,6 +102,8 @@ func (r *Result) add(o *Result) {
 	if o.Departed > 0 && o.Recovered > 0 {
 		r.Both++
 	}
+	r.Splits += o.Splits
+	r.VoidSplits += o.VoidSplits
 	r.Length += o.Length
 	r.Undecided += o.Undecided
 }

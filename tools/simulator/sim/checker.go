@@ -29,6 +29,7 @@ type Checker struct {
 	versionBases map[ident.ShardID]map[uint64]bool
 	// transfers: clients also send transactions.
 	transfers bool
+	lineage   lineage
 }
 
 // history is a shard's history in one generation, including what it inherited.
@@ -73,16 +74,23 @@ type keyHistory struct {
 }
 
 func newChecker(w *World) *Checker {
-	return &Checker{world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{}}
+	return &Checker{
+		world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{},
+		lineage: lineage{origins: map[ident.ShardID]*origin{}, children: map[ident.ShardID][]ident.ShardID{}},
+	}
+}
+
+func newHistory() *history {
+	return &history{
+		marks: map[uint64]mark{}, entries: map[entryID]entry{},
+		leaders: map[uint64]ident.PeerID{}, rounds: map[string]uint64{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
+	}
 }
 
 // history returns the history of the newest generation.
 func (x *Checker) history(id ident.ShardID) *history {
 	if len(x.histories[id]) == 0 {
-		x.histories[id] = []*history{{
-			marks: map[uint64]mark{}, entries: map[entryID]entry{},
-			leaders: map[uint64]ident.PeerID{}, rounds: map[string]uint64{}, proposals: map[proposalID]bool{}, keys: map[string]*keyHistory{},
-		}}
+		x.histories[id] = []*history{newHistory()}
 	}
 	all := x.histories[id]
 	return all[len(all)-1]
@@ -170,6 +178,9 @@ func (x *Checker) checkProposalIDs(h *history, sent *raftpb.Entry) {
 
 // committed checks the effects of a batch on one space.
 func (x *Checker) committed(n *node, t *touched) {
+	if x.world.shape.splits && n.spaces[uint32(t.space)] == nil && n.startsWithCopy(t.space) {
+		return // checkInstalled checks the result
+	}
 	state, conf, err := n.load(t.space)
 	if err != nil {
 		x.world.fail("store %v: what it wrote cannot be read: %v", n.id, err)
@@ -184,6 +195,7 @@ func (x *Checker) committed(n *node, t *touched) {
 		x.world.fail("store %v, shard %v: %d effects lead from sequence %d to %d", n.id, p.shard, len(t.effects), p.sequence, state.Sequence)
 		return
 	}
+	x.childApplied(p.shard, state.Applied.Index)
 	for i := range t.effects {
 		p.sequence++
 		x.checkEffect(n, p, &t.effects[i], state)
@@ -195,6 +207,9 @@ func (x *Checker) committed(n *node, t *touched) {
 	x.world.mark('A', uint64(n.id), uint64(p.shard), p.index, p.sequence)
 	x.world.tracef("store %v applies shard %v up to %d of term %d, sequence %d", n.id, p.shard, p.index, state.Applied.Term, p.sequence)
 	x.checkState(n, p.shard, state)
+	if conf.End != nil {
+		x.checkEnded(n, p.shard, state, conf.End)
+	}
 	x.world.membership.applied(n, p, conf, state.Applied.Index)
 }
 

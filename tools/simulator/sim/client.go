@@ -15,9 +15,11 @@ type client struct {
 	number  int
 	session clientSession
 	leaders map[ident.ShardID]ident.StoreID
-	known   map[string]observation // the newest record of a key that it saw
-	stopped bool
-	idle    bool // no operation is scheduled because it was stopped
+	// successors are what it believes has replaced each shard.
+	successors map[ident.ShardID][]*kvpb.Successor
+	known      map[string]observation // the newest record of a key that it saw
+	stopped    bool
+	idle       bool // no operation is scheduled because it was stopped
 	// pinnedStore, if set, receives all requests regardless of leader hints.
 	pinnedStore ident.StoreID
 	// hotKey makes the client use a single key of targetShard at a high rate.
@@ -32,7 +34,10 @@ const (
 
 func newClient(w *World, number int) *client {
 	w.sessions++
-	return &client{world: w, number: number, session: clientSession{client: w.sessions}, leaders: map[ident.ShardID]ident.StoreID{}, known: map[string]observation{}}
+	return &client{
+		world: w, number: number, session: clientSession{client: w.sessions}, known: map[string]observation{},
+		leaders: map[ident.ShardID]ident.StoreID{}, successors: map[ident.ShardID][]*kvpb.Successor{},
+	}
 }
 
 // next begins an operation, and the one after it when it has ended.
@@ -73,7 +78,7 @@ func (c *client) draw() *operation {
 		return o
 	}
 	if w.odds(0.05) {
-		o.kind = scan
+		o.kind, o.shard = scan, c.scanned(o.shard)
 		return o
 	}
 	if w.odds(0.1) {
@@ -88,7 +93,7 @@ func (c *client) draw() *operation {
 		}
 		return o
 	}
-	o.key = fmt.Sprintf("%d/%d", o.shard, w.rng.IntN(keyCount))
+	o.key = fmt.Sprintf("%d/%d", o.shard, w.rng.IntN(w.shape.keys))
 	o.kind = pick(w, get, get, get, put, put, put, put, remove)
 	if w.shape.largeValues {
 		o.padding = w.rng.IntN(32 << 10)
@@ -127,15 +132,18 @@ type attempt struct {
 	then      func(*operation)
 	tries     int // responses to earlier tries are ignored
 	at        *node
-	open      bool // an earlier try may have had its effect
+	to        ident.ShardID // of the latest try
+	open      bool          // an earlier try may have had its effect
 }
 
 func (a *attempt) send() {
 	w := a.client.world
 	a.tries++
 	try := a.tries
-	a.at = a.client.target(a.operation.shard)
-	w.after(w.between(50*microsecond, 2*millisecond), func() { a.arrive(try, a.at) })
+	target := a.client.route(a.operation)
+	a.to = ident.ShardID(target.Shard)
+	a.at = a.client.target(a.to)
+	w.after(w.between(50*microsecond, 2*millisecond), func() { a.arrive(try, a.at, target) })
 	w.after(attemptTimeout, func() { a.timeOut(try) })
 }
 
@@ -151,31 +159,33 @@ func (c *client) target(id ident.ShardID) *node {
 	return w.nodes[pick(w, w.shape.members[id-1]...)]
 }
 
-func (a *attempt) arrive(try int, n *node) {
+func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 	if !n.up() {
 		a.receive(try, nil) // connection refused
 		return
 	}
 	w, incarnation := a.client.world, n.incarnation
-	n.store.Submit(&store.Request{Call: a.operation.request(max(1, w.pd.generation(a.operation.shard))), Respond: func(_ *store.Request, r *kvpb.Response) {
+	id := ident.ShardID(target.Shard)
+	target.Epoch.Generation = max(target.Epoch.Generation, w.pd.generation(id))
+	n.store.Submit(&store.Request{Call: a.operation.request(target), Respond: func(_ *store.Request, r *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
 		}
 		w.mark('R', uint64(n.id), r.Id, uint64(r.GetError().GetReason()))
-		a.checkResponse(n, r)
+		a.checkResponse(n, id, r)
 		w.after(w.between(50*microsecond, 2*millisecond), func() { a.receive(try, r) })
 	}})
 	n.kick()
 }
 
 // checkResponse checks a response at the moment the store sends it.
-func (a *attempt) checkResponse(n *node, r *kvpb.Response) {
+func (a *attempt) checkResponse(n *node, from ident.ShardID, r *kvpb.Response) {
 	if txn := r.GetTxn(); txn != nil {
 		a.client.world.checker.checkTransfer(a.operation, txn)
 	}
 	if r.GetError() == nil {
 		told := *a.operation
-		told.answer = r
+		told.answer, told.shard = r, from
 		a.operation.returned = sentResponse{by: n, at: a.client.world.now, answer: r}
 		a.client.world.checker.checkApplied(n, &told)
 		a.client.world.checker.checkDurable(n, &told)
@@ -191,7 +201,7 @@ func (a *attempt) receive(try int, r *kvpb.Response) {
 	switch d := r.GetError(); {
 	case r != nil && d == nil:
 		o.answer = r
-		c.leaders[o.shard] = a.at.id
+		c.leaders[a.to] = a.at.id
 		a.end(answered)
 	case r == nil || d.Kind == kvpb.Kind_KIND_REFUSED:
 		a.retry(d)
@@ -209,14 +219,15 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	if o.effect != 0 && !a.open {
 		w.fail("%v was refused (%s) after it took effect", o, d.GetMessage())
 	}
-	delete(c.leaders, o.shard)
+	delete(c.leaders, a.to)
+	c.learn(d)
 	if hint := d.GetLeader(); hint != nil {
-		c.leaders[o.shard] = ident.StoreID(hint.Store)
+		c.leaders[a.to] = ident.StoreID(hint.Store)
 	}
 	if d.GetReason() == kvpb.Reason_REASON_NOT_AN_INTEGER {
 		w.fail("%v: %s", o, d.Message)
 	}
-	if w.now-o.began > o.retryTimeout() || c.stopped {
+	if w.now-o.began > o.retryTimeout() || c.stopped || o.kind == scan && !w.pd.records[a.to-1].Serves() {
 		if a.open {
 			a.end(unknown)
 			return
@@ -237,7 +248,7 @@ func (a *attempt) timeOut(try int) {
 	if try != a.tries {
 		return
 	}
-	delete(a.client.leaders, a.operation.shard)
+	delete(a.client.leaders, a.to)
 	if a.operation.session != nil {
 		a.open = true
 		a.retry(nil)

@@ -60,6 +60,9 @@ func (d *driver) round() {
 	}
 	d.raiseLevel()
 	d.decide()
+	if d.pd.world.shape.splits && !d.dead {
+		d.split()
+	}
 	if d.pd.moving && !d.idle {
 		d.move()
 	}
@@ -88,6 +91,10 @@ func (d *driver) due() []*metapb.Shard {
 		due = append(due, next)
 	}
 	switch w := d.pd.world; {
+	case w.shape.splits:
+		if w.quorumLoss() && !d.pd.settling && w.odds(0.01) {
+			due = append(due, d.sealAtRandom(w.rng.IntN(len(d.known)))...)
+		}
 	case !d.pd.moving:
 	case !w.quorumLoss():
 		return due // moves must finish without a recovery
@@ -100,32 +107,35 @@ func (d *driver) due() []*metapb.Shard {
 // sealAtRandom seals a generation for no reason. The timing of a seal affects only
 // availability (R18).
 func (d *driver) sealAtRandom(i int) []*metapb.Shard {
-	if d.known[i].Generation == 0 || d.known[i].sealing() {
+	if d.known[i].Generation == 0 || d.known[i].sealing() || !d.known[i].Serves() {
 		return nil
 	}
-	next := proto.CloneOf(d.known[i].Shard)
-	next.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_SEALING, Attempt: next.GetSeal().GetAttempt() + 1}
+	next := d.view.Recovered(ident.ShardID(i+1), nil, d.pd.world.wallTime())
+	next.Seal.Recovery = nil // no write may be lost
 	return []*metapb.Shard{next}
 }
 
 // write replaces a record by compare-and-swap. The driver may crash before or after the write,
 // or miss the response. It reports whether the write is known to have succeeded.
-func (d *driver) write(next *metapb.Shard) bool {
+func (d *driver) write(next *metapb.Shard, children ...*metapb.Shard) bool {
 	w, was := d.pd.world, d.known[next.Id-1]
 	if w.quorumLoss() && w.odds(0.03) {
 		if w.odds(0.5) {
-			d.pd.replace(next, was.revision)
+			d.pd.replace(next, was.revision, children...)
 		}
 		w.tracef("placement driver %d dies at a write", d.number)
 		d.dead = true
 		w.after(w.between(millisecond, 200*millisecond), d.pd.ensureLeader)
 		return false
 	}
-	if !d.pd.replace(next, was.revision) || w.quorumLoss() && w.odds(0.05) {
+	if !d.pd.replace(next, was.revision, children...) || w.quorumLoss() && w.odds(0.05) {
 		d.read()
 		return false
 	}
 	d.remember(shardRecord{next, was.revision + 1})
+	for _, c := range children {
+		d.remember(d.pd.records[c.Id-1])
+	}
 	return true
 }
 

@@ -103,7 +103,8 @@ type raftState struct {
 func (n *node) raftState() map[ident.PeerID]raftState {
 	all := map[ident.PeerID]raftState{}
 	for _, r := range n.reports() {
-		if r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED {
+		if r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED ||
+			r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING {
 			continue // it has never acted
 		}
 		all[ident.PeerID(r.Peer)] = raftState{r.Term, r.Commit, r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED}

@@ -187,7 +187,7 @@ func (w *World) hasRejoined(n *node) bool {
 		return false
 	}
 	for _, own := range n.reports() {
-		if own.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED {
+		if own.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED || !w.pd.records[own.Shard-1].Serves() {
 			continue
 		}
 		for _, m := range w.shape.members[own.Shard-1] {
@@ -255,7 +255,7 @@ func (p *injector) partition() {
 func (p *injector) someLeader() *node {
 	w := p.world
 	if w.odds(0.5) {
-		if n := w.leader(w.shardIDs()[w.rng.IntN(w.shape.shards)]); n != nil {
+		if n := w.leader(pick(w, w.shardIDs()...)); n != nil {
 			return n
 		}
 	}

@@ -35,9 +35,9 @@ func (p *pd) planForeign() {
 	if w.seed%foreignEvery != 0 {
 		return
 	}
-	start := w.between(0, faultDuration/2)
+	start := w.between(0, w.shape.faultDuration/2)
 	w.after(start, p.startForeign)
-	w.after(start+w.between(100*millisecond, faultDuration/2), func() {
+	w.after(start+w.between(100*millisecond, w.shape.faultDuration/2), func() {
 		w.tracef("the foreign placement driver stops")
 		p.foreign = nil
 	})

@@ -42,6 +42,9 @@ func (r *releases) next() level.Level {
 func (r *releases) install(d *driver) {
 	d.view.SetDrivers([]cluster.Process{{Name: "driver", Start: d.number, Newest: r.next()}})
 	d.view.SetRaiseAfter(time.Duration(r.rng.IntN(600)) * time.Millisecond)
+	if d.pd.world.shape.splits {
+		d.view.SetRaiseAfter(0)
+	}
 }
 
 // raiseLevel raises the cluster's level when the view says so.
@@ -86,10 +89,10 @@ func (w *World) checkEntry(h command.Header, d command.Decoder) {
 
 // shardsAtLevel reports whether all members have applied the cluster's level.
 func (w *World) shardsAtLevel() bool {
-	for i, members := range w.shape.members {
-		for _, m := range members {
+	for _, id := range w.shardIDs() {
+		for _, m := range w.shape.members[id-1] {
 			for _, r := range w.nodes[m].reports() {
-				if r.Shard == uint64(i+1) && level.Of(r.Level) != w.releases.level {
+				if r.Shard == uint64(id) && level.Of(r.Level) != w.releases.level {
 					return false
 				}
 			}

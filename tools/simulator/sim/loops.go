@@ -24,6 +24,7 @@ const (
 	readerLoop
 	logSyncLoop
 	syncerLoop
+	copierLoop
 )
 
 func (n *node) makeLoops() {
@@ -38,6 +39,9 @@ func (n *node) makeLoops() {
 	n.addLoop(syncerLoop, n.stepper.SyncIfRequested)
 	n.addLoop(recorderLoop, n.stepper.Record)
 	n.addLoop(readerLoop, n.stepper.Read)
+	if n.world.shape.splits {
+		n.addLoop(copierLoop, n.stepper.Copy)
+	}
 }
 
 func (n *node) addLoop(kind loopKind, body func() bool) {
@@ -68,7 +72,7 @@ func (n *node) kick() {
 }
 
 func (s *shape) delay(kind loopKind) Time {
-	return [...]Time{s.workerDelay, s.applierDelay, s.recorderDelay, s.readerDelay, s.syncDelay, s.syncDelay}[kind]
+	return [...]Time{s.workerDelay, s.applierDelay, s.recorderDelay, s.readerDelay, s.syncDelay, s.syncDelay, s.copierDelay}[kind]
 }
 
 // stall keeps all loops of a kind from running for a while.

@@ -64,6 +64,7 @@ func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index
 	switch newest := b.newest[p.shard]; {
 	case !is.after(newest):
 	case p.generation < b.world.pd.generation(p.shard): // an ended generation
+	case len(b.world.pd.records[p.shard-1].Stores) == 0: // a child that may be void, or a parent that is dropped
 	default:
 		b.checkNewConf(p.shard, newest, is)
 	}
@@ -123,7 +124,12 @@ func (w *World) members(id ident.ShardID, voters []uint64) {
 
 // mayHave reports whether a store is one of the shard's allowed stores.
 func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
-	return slices.Contains(b.world.pd.records[id-1].Stores, uint64(store))
+	record := b.world.pd.records[id-1]
+	if record.Parent != 0 && record.Generation == 0 { // the child of a split that has not ended
+		parent := b.world.pd.records[record.Parent-1]
+		return parent.Split.Pending() && parent.Split.HasChild(record.Id) && slices.Contains(parent.Stores, uint64(store))
+	}
+	return slices.Contains(record.Stores, uint64(store))
 }
 
 // checkDropped checks a store that left the allowed stores: no voter may count it as a member,
@@ -168,8 +174,10 @@ func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	is := row.Shard.Generation
 	switch row.State {
-	case localpb.ReplicaState_REPLICA_STATE_RESERVED, localpb.ReplicaState_REPLICA_STATE_BUILDING:
+	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
 		return true
+	case localpb.ReplicaState_REPLICA_STATE_BUILDING:
+		return b.world.pd.generation(ident.ShardID(row.Shard.Id)) > 0
 	case localpb.ReplicaState_REPLICA_STATE_SEALED:
 		is = row.Seal.Generation
 	case localpb.ReplicaState_REPLICA_STATE_RUNNING, localpb.ReplicaState_REPLICA_STATE_UNSPECIFIED:

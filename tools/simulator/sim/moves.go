@@ -64,6 +64,9 @@ type state struct {
 }
 
 func (d *driver) shardState(id ident.ShardID) *state {
+	if int(id) > len(d.known) || !d.known[id-1].Serves() || d.known[id-1].GetSplit().Pending() {
+		return &state{id: id}
+	}
 	records := d.known[id-1]
 	s := &state{id: id, stores: records.Stores, reports: map[ident.StoreID]*pdpb.ReplicaReport{}, move: d.moves[id]}
 	status := d.view.ShardStatuses([]ident.ShardID{id}, d.pd.world.wallTime())[0]
@@ -127,7 +130,7 @@ func (d *driver) stepShard(id ident.ShardID) {
 // beginMove sometimes adds a random store to the allowed stores.
 func (d *driver) beginMove(s *state) {
 	w := d.pd.world
-	if d.pd.settling || !w.odds(0.2) {
+	if d.pd.settling || !w.odds(0.2) || w.shape.splits && w.odds(0.8) { // a moving shard cannot split
 		return
 	}
 	delete(d.moves, s.id)
@@ -275,6 +278,9 @@ func single(kind pdpb.PeerChangeKind, peer uint64) *pdpb.PeerChange {
 func (d *driver) unsettled() string {
 	for _, id := range d.pd.world.shardIDs() {
 		s := d.shardState(id)
+		if s.reports == nil {
+			return fmt.Sprintf("shard %v is part of a split", id)
+		}
 		if s.leader == nil {
 			status := d.view.ShardStatuses([]ident.ShardID{id}, d.pd.world.wallTime())[0]
 			return fmt.Sprintf("shard %v has no leader: %s; %v", id, status.Outage, status)

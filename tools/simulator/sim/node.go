@@ -93,7 +93,7 @@ func (n *node) start() {
 	n.stepper = n.store.StepDriver()
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
-	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() {
+	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
 		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, u)
 	}
 	n.world.pd.register(n)
@@ -135,6 +135,7 @@ func (n *node) open() error {
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16),
 		Permit:    func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
+		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(),
 		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel,
 		Raft: shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,

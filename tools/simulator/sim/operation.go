@@ -6,14 +6,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // operation is one client call with all its retries. Its effect is identifiable: a put writes
 // its number, an increment adds it, and a delete returns the deleted record.
 type operation struct {
 	number  int
-	shard   ident.ShardID
+	shard   ident.ShardID // that has its key
+	first   ident.ShardID // that it was begun on, before any split
 	kind    operationKind
 	key     string
 	guard   *kvpb.Condition
@@ -90,10 +90,9 @@ func putNumber(value string) int {
 }
 
 // request builds the request for a store.
-func (o *operation) request(generation uint32) *kvpb.Request {
+func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	r := &kvpb.Request{
-		Id: uint64(o.number), Session: o.session,
-		Target: &kvpb.Target{Shard: uint64(o.shard), Epoch: &metapb.Epoch{Generation: generation, Version: 1}},
+		Id: uint64(o.number), Session: o.session, Target: target,
 	}
 	if o.number%4 == 0 { // short timeouts, so that some expire in a queue
 		r.TimeoutMs = uint32(1 + o.number/4%8)

@@ -47,6 +47,9 @@ func newPD(w *World) *pd {
 	p := &pd{world: w, shards: map[ident.PeerID]ident.ShardID{}}
 	for i, members := range w.shape.members {
 		s := &metapb.Shard{Id: uint64(i + 1), Version: 1}
+		if w.shape.splits {
+			s.Range = wholeRange()
+		}
 		for _, m := range members {
 			s.Stores = append(s.Stores, uint64(m+1))
 		}
@@ -80,6 +83,9 @@ func (p *pd) watch() {
 
 func (p *pd) allActive() bool {
 	for i, members := range p.world.shape.members {
+		if !p.records[i].Serves() {
+			continue
+		}
 		if p.records[i].Generation == 0 || p.sealing(ident.ShardID(i+1)) {
 			return false
 		}
@@ -153,8 +159,9 @@ func (w *World) wallTime() time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
 }
 
-// replace writes a record if it is still the one at the revision.
-func (p *pd) replace(next *metapb.Shard, revision uint64) bool {
+// replace writes a record if it is still the one at the revision, and with it those of its
+// children.
+func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Shard) bool {
 	id := ident.ShardID(next.Id)
 	was := p.records[id-1]
 	if was.revision != revision {
@@ -164,7 +171,10 @@ func (p *pd) replace(next *metapb.Shard, revision uint64) bool {
 	p.records[id-1] = shardRecord{proto.CloneOf(next), revision + 1}
 	w.mark('F', next.Id, uint64(next.Generation), next.GetSeal().GetAttempt(), uint64(next.GetSeal().GetState()), uint64(len(next.Stores)))
 	w.tracef("stored in etcd: %v", next)
+	p.storeChildren(next, children)
+	p.noteSplit(was.Shard, next)
 	switch {
+	case !next.Serves():
 	case next.Generation > max(1, was.Generation):
 		w.recovered++
 		w.checker.recovered(id, next.Formation)

@@ -62,6 +62,9 @@ func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 
 // recovered starts a generation's history: that of the source replica, up to the base index.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
+	if x.lineage.children[id] != nil || f.BaseIndex == 0 && x.lineage.origins[id] != nil {
+		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
+	}
 	newest := x.history(id)
 	source := x.world.nodes[f.Source-1].reached(id)
 	h := newest
@@ -79,7 +82,9 @@ func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 	}
 	x.checkTruncation(id, newest, end)
 	next := h.until(end, f.BaseIndex)
-	x.histories[id] = append(x.histories[id], next)
+	for len(x.histories[id]) < int(f.Generation) { // it may skip the generation of its children
+		x.histories[id] = append(x.histories[id], next)
+	}
 	x.world.tracef("shard %v goes on in generation %d from sequence %d of %d", id, f.Generation, end, len(newest.effects))
 }
 
@@ -154,6 +159,9 @@ func (h *history) until(end, index uint64) *history {
 	maps.DeleteFunc(next.marks, func(at uint64, _ mark) bool { return at > index })
 	for i := range next.effects {
 		e := &next.effects[i]
+		if e.foreign {
+			continue
+		}
 		k := next.key(e.key)
 		k.changes = append(k.changes, uint64(i+1))
 		switch {

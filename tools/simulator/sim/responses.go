@@ -3,11 +3,12 @@ package sim
 // noteBegin records what clients had observed when an operation began.
 func (x *Checker) noteBegin(o *operation) {
 	x.operations = append(x.operations, o)
-	o.number = len(x.operations)
+	o.number, o.first = len(x.operations), o.shard
 	if o.kind == scan {
 		o.floors = x.floors(o.shard)
 		return
 	}
+	o.shard = x.home(o.shard, o.key)
 	k := x.history(o.shard).key(o.key)
 	o.floor, o.expired = k.shown, k.expired
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -32,6 +33,7 @@ type Result struct {
 	Snapshots, Failed          int  // snapshots installed and failed
 	Departed                   int  // stores dropped from a shard
 	Recovered                  int  // generations after the first
+	Splits, VoidSplits         int  // that ended, and that were given up
 	Both                       int  // in a sum: runs with moves and recoveries
 	Length                     Time // virtual
 	Undecided                  int  // keys for which porcupine ran out of time
@@ -87,7 +89,7 @@ func (w *World) runPhases(p scenario) {
 	if p.chaos {
 		chaos := w.startInjector()
 		w.pd.planForeign()
-		w.advance(faultDuration)
+		w.advance(w.shape.faultDuration)
 		chaos.stopped = true
 	}
 	w.healAndCheck()
@@ -98,7 +100,7 @@ func (w *World) runPhases(p scenario) {
 func (w *World) healAndCheck() {
 	w.network.heal()
 	availableTimeout := availableTimeout
-	if w.quorumLoss() {
+	if w.quorumLoss() || w.shape.splits {
 		availableTimeout = recoveryTimeout
 	}
 	for _, n := range w.nodes {
@@ -116,6 +118,9 @@ func (w *World) healAndCheck() {
 	w.advance(healedDuration)
 	for _, c := range w.clients {
 		c.stopped = true
+	}
+	if w.shape.splits && !w.poll(2*recoveryTimeout, func() bool { return w.unfinishedSplit() == "" && w.pd.allActive() }) {
+		w.fail("%s, %v after the last fault", cmp.Or(w.unfinishedSplit(), "the shards are not formed"), 2*recoveryTimeout)
 	}
 	if !w.until(availableTimeout, func() bool { return w.pd.formed }) {
 		w.fail("the shards are not formed %v after the last fault", availableTimeout)
@@ -147,7 +152,8 @@ func (w *World) mustWrite(id ident.ShardID, availableTimeout Time) {
 	done := false
 	var try func()
 	try = func() {
-		c.do(&operation{shard: id, kind: put, key: fmt.Sprintf("%d/end", id)}, func(o *operation) {
+		initial, key := w.keyIn(id)
+		c.do(&operation{shard: initial, kind: put, key: key}, func(o *operation) {
 			if done = o.outcome == answered; !done {
 				try()
 			}
@@ -161,9 +167,9 @@ func (w *World) mustWrite(id ident.ShardID, availableTimeout Time) {
 
 // behind describes a replica that has not caught up or rejoined, or returns "".
 func (w *World) behind() string {
-	for i, id := range w.shardIDs() {
+	for _, id := range w.shardIDs() {
 		end := uint64(len(w.checker.history(id).effects))
-		for _, m := range w.shape.members[i] {
+		for _, m := range w.shape.members[id-1] {
 			n := w.nodes[m]
 			if at := n.reached(id).sequence; at != end {
 				return fmt.Sprintf("store %v has shard %v only up to sequence %d of %d", n.id, id, at, end)
@@ -208,10 +214,12 @@ func (w *World) leader(id ident.ShardID) *node {
 	return best
 }
 
-func (w *World) shardIDs() []ident.ShardID {
-	ids := make([]ident.ShardID, w.shape.shards)
-	for i := range ids {
-		ids[i] = ident.ShardID(i + 1)
+// shardIDs lists the shards that serve according to etcd.
+func (w *World) shardIDs() (ids []ident.ShardID) {
+	for _, r := range w.pd.records {
+		if r.Serves() {
+			ids = append(ids, ident.ShardID(r.Id))
+		}
 	}
 	return ids
 }
@@ -219,6 +227,7 @@ func (w *World) shardIDs() []ident.ShardID {
 func (w *World) result(scenario string) Result {
 	r := Result{Seed: w.seed, Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
 	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
+	r.Splits, r.VoidSplits = w.splits.ended, w.splits.void
 	for _, o := range w.checker.operations {
 		switch o.outcome {
 		case answered:

@@ -11,7 +11,8 @@ import (
 // floors returns the newest observed state of each key of a shard.
 func (x *Checker) floors(id ident.ShardID) map[string]floors {
 	all := map[string]floors{}
-	for name, k := range x.history(id).keys {
+	for name := range x.history(id).keys {
+		k := x.history(x.home(id, name)).key(name)
 		all[name] = floors{k.shown, k.expired}
 	}
 	return all

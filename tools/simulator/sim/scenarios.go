@@ -21,6 +21,9 @@ type scenario struct {
 
 // scenario draws the scenario of a seed.
 func (w *World) scenario() scenario {
+	if w.shape.splits {
+		return pick(w, splitScenarios()...)
+	}
 	p := pick(w,
 		scenario{}, scenario{}, scenario{},
 		scenario{name: "slow successor", act: slowSuccessor}, scenario{name: "slow successor", act: slowSuccessor}, scenario{name: "slow successor", act: slowSuccessor},

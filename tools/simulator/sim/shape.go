@@ -41,6 +41,14 @@ type shape struct {
 	// quiesceAfter is in ticks; negative: never. Lazy clients pause, so that groups quiesce.
 	quiesceAfter int
 	lazy         bool
+
+	faultDuration Time // of the random faults
+	keys          int  // of each initial shard, beside the special ones
+
+	// splits lets shards split. The copier reads copyStepBytes at a time.
+	splits        bool
+	copyStepBytes int
+	copierDelay   Time
 }
 
 // tick is the nominal tick interval: elections take 100 to 200 ms.
@@ -87,5 +95,9 @@ func drawShape(w *World) shape {
 	s.leases = w.odds(0.4)
 	s.quiesceAfter, s.lazy = pick(w, -1, 3, 20), w.odds(0.3)
 	s.drawQuorumLoss(w)
+	s.faultDuration, s.keys = faultDuration, keyCount
+	if w.seed >= SplitSeeds {
+		s.drawSplits(w)
+	}
 	return s
 }

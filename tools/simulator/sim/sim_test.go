@@ -38,7 +38,8 @@ type fixture struct {
 func newFixture() *fixture {
 	w := &World{}
 	w.shape.shards = 1
-	w.checker = newChecker(w)
+	w.shape.members = [][]int{{0}}
+	w.checker, w.pd = newChecker(w), newPD(w)
 	return &fixture{w: w}
 }
 

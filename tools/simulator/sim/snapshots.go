@@ -259,6 +259,7 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 	w.mark('N', uint64(n.id), uint64(id), state.Applied.Index)
 	w.tracef("store %v switches shard %v to %d of term %d, sequence %d", n.id, id, state.Applied.Index, state.Applied.Term, state.Sequence)
 	w.checker.checkState(n, id, state)
+	w.checker.checkChild(n, id, p, row.Space)
 }
 
 // checkContents checks that a space has exactly what history says at its sequence.
@@ -270,7 +271,7 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 	}
 	want := map[string]string{}
 	for _, e := range h.effects[:state.Sequence] {
-		if delete(want, e.key); !e.deleted {
+		if delete(want, e.key); !e.deleted && !e.foreign {
 			want[e.key] = e.value
 		}
 	}

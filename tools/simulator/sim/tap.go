@@ -40,6 +40,7 @@ type effect struct {
 	deleted    bool
 	expiry     uint64     // of the record, 0 for none
 	operation  *operation // whose it is; nil for a delete not yet claimed
+	foreign    bool       // it only keeps the place of an effect on a key of another child
 	reaped     bool       // possibly removed by expiry, so it needs no operation
 }
 
@@ -63,7 +64,7 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 			t.node.world.checker.committed(t.node, &h.touched[i])
 		}
 		for _, row := range h.rows {
-			if row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING {
+			if row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || row.Shard.Parent != 0 && row.Space != 0 {
 				t.node.checkInstalled(row)
 			}
 		}

@@ -27,6 +27,7 @@ type World struct {
 	membership    *membership
 
 	releases releases
+	splits   splits
 
 	staged, installed, failedSnapshots int // snapshots
 	departed                           int // stores dropped from a shard

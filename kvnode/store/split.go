@@ -1,0 +1,291 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// split is this store's part in one attempt to split a shard (docs/internals/split.md).
+//
+// Each store of the parent builds the children from its own replica, while the parent serves:
+//
+//	prepare  the children get replica IDs, and the track a space       split_prepare.go
+//	mark     at the Mark entry the parent is exported, and tracked     split_follow.go
+//	copy     the copier imports the export into a space for each child split_copier.go
+//	follow   the track is replayed into those spaces                   split_follow.go
+//	begin    at the EndShard entry the children start on them          split_begin.go
+//
+// A split belongs to the parent's applier, whichever workers the children will have. That is the
+// only loop that writes, replaces or drops the parent's space, so the split needs no lock to keep in
+// step with it. It refers to the parent by its space, and so outlives a seal of the parent.
+//
+// A child's catalogue row has only its ID, and its space stays with the split until the child runs.
+// Sealing or discarding a child therefore need not wait for the applier, which drops the space when
+// it next reviews the split. The split is over when no child is building any more.
+//
+// Invariants:
+//
+//   - In stage copied, the children's spaces plus the track are exactly the parent's hashed
+//     records, after every batch and so after any crash.
+//   - The copy is valid only while the track's and the parent's space exist. Spaces are never
+//     reused, so a snapshot that replaces the parent invalidates it without a further record.
+//   - A child's space is dropped only after the catalogue durably says that the child is not
+//     building, or after the track's. A start never finds a building child with half a copy.
+type split struct {
+	parent *metapb.Shard // the record with which it was prepared
+
+	// Owned by the applier.
+	track                   *fsm.Track // nil before the mark, and after a failure
+	trackSpace, parentSpace engine.Space
+	children                [fsm.Children]splitChild
+	reviewQueued            atomic.Bool // set by whichever loop posts the review
+
+	// Written by the applier under Store.mu.
+	stage   pdpb.SplitStage
+	reason  string // of a failure
+	record  *localpb.Split
+	copying *copyJob
+
+	backlog atomic.Uint64 // of the track
+}
+
+// splitChild is a child that a split builds.
+type splitChild struct {
+	space engine.Space // zero before the copy is complete, and once it is given away or dropped
+	// begun is set by the child's worker: the catalogue has given the space to the child.
+	begun atomic.Bool
+}
+
+// splitSpaces is how many spaces a split needs: one for each child, and the track.
+const splitSpaces = fsm.Children + 1
+
+func (x *split) id() ident.ShardID { return ident.ShardID(x.parent.Id) }
+
+func (x *split) childID(i int) ident.ShardID { return ident.ShardID(x.parent.Split.Children[i].Shard) }
+
+// is reports whether a parent's record describes this attempt.
+func (x *split) is(parent *metapb.Shard) bool {
+	return parent.GetSplit().HasChild(uint64(x.childID(0)))
+}
+
+func cutOf(parent *metapb.Shard) fsm.Cut {
+	return fsm.Cut(parent.Split.Children[0].GetRange().GetLast())
+}
+
+// parseSplit decodes the value of a Mark or an EndShard: the parent's record.
+func parseSplit(value []byte) (*metapb.Shard, error) {
+	parent := &metapb.Shard{}
+	if err := proto.Unmarshal(value, parent); err != nil {
+		return nil, fmt.Errorf("the description of a split: %w", err)
+	}
+	return parent, checkSplit(parent)
+}
+
+func checkSplit(parent *metapb.Shard) error {
+	if n := len(parent.GetSplit().GetChildren()); n != fsm.Children {
+		return fmt.Errorf("a split of shard %d has %d children", parent.GetId(), n)
+	}
+	return nil
+}
+
+// splitOf returns the applier's split of a shard, or nil.
+func (a *applier) splitOf(id ident.ShardID) *split {
+	for _, x := range a.splits {
+		if x.id() == id {
+			return x
+		}
+	}
+	return nil
+}
+
+// addSplit makes a split the applier's, and has it reported.
+func (a *applier) addSplit(x *split) {
+	a.splits = append(a.splits, x)
+	a.store.mu.Lock()
+	defer a.store.mu.Unlock()
+	a.store.splits[x.id()] = x
+	delete(a.store.refusedSplits, x.id())
+	a.splitCount.Add(1)
+}
+
+// setStage changes what a split reports.
+func (s *Store) setStage(x *split, stage pdpb.SplitStage, change func()) {
+	s.mu.Lock()
+	x.stage = stage
+	change()
+	s.mu.Unlock()
+	s.changed()
+}
+
+// reviewSplits has the applier review its splits. It runs at each tick.
+func (w *worker) reviewSplits() {
+	if w.applier.splitCount.Load() == 0 {
+		return
+	}
+	w.store.mu.Lock()
+	defer w.store.mu.Unlock()
+	for _, x := range w.store.sortedSplits() {
+		if w.store.workerOf(x.id()) == w {
+			w.applier.queueReview(x)
+		}
+	}
+}
+
+func (a *applier) queueReview(x *split) {
+	if x.reviewQueued.CompareAndSwap(false, true) {
+		a.jobs.post(job{task: reviewSplit{x}})
+	}
+}
+
+// reviewSplit does what is due in a split. Every step can be derived from the catalogue and the
+// spaces, so a restart and a failed creation need no code of their own.
+type reviewSplit struct{ *split }
+
+func (t reviewSplit) execute(a *applier) bool {
+	t.reviewQueued.Store(false)
+	if !slices.Contains(a.splits, t.split) {
+		return true
+	}
+	if err := a.review(t.split); err != nil {
+		a.store.fault(fmt.Sprintf("split shard %v", t.id()), err)
+		return false
+	}
+	return true
+}
+
+func (a *applier) review(x *split) error {
+	building, err := a.releaseChildren(x)
+	if err != nil {
+		return err
+	}
+	if !building {
+		return a.finishSplit(x)
+	}
+	if x.stage == pdpb.SplitStage_SPLIT_STAGE_FAILED {
+		return nil
+	}
+	view, err := a.store.config.Engine.View(x.parentSpace)
+	if errors.Is(err, engine.ErrNoSpace) {
+		return a.failSplit(x, "a snapshot replaced its replica") // before the mark too, which it may have skipped
+	}
+	if err != nil {
+		return err
+	}
+	state, conf, err := fsm.Load(view)
+	parent := fsm.NewMachine(x.id(), 0, view, state, conf)
+	defer parent.Close()
+	switch {
+	case err != nil || x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED:
+		return err
+	case conf.End != nil:
+		return a.beginChildren(x, parent)
+	}
+	err = a.follow(x, uint64(a.batchBytes))
+	if x.track.Backlog() > 0 {
+		a.queueReview(x) // behind the batches that wait
+	}
+	return err
+}
+
+// releaseChildren gives up the spaces of the children that are no longer building, and reports
+// whether any still may be.
+func (a *applier) releaseChildren(x *split) (building bool, err error) {
+	for i := range x.children {
+		c, waits := &x.children[i], false
+		a.store.update(x.childID(i), func(l *lifecycle) { waits = l.phase == phaseBuilding || l.busy() })
+		switch {
+		case c.begun.Load():
+			c.space = 0
+		case waits:
+			building = true
+		default:
+			if err := a.dropOwned(&c.space); err != nil {
+				return false, err
+			}
+		}
+	}
+	return building, nil
+}
+
+// dropOwned drops a space, if there is one, and forgets it.
+func (a *applier) dropOwned(space *engine.Space) error {
+	dropped := *space
+	if dropped == 0 {
+		return nil
+	}
+	*space = 0
+	return a.store.config.Engine.DropSpace(dropped)
+}
+
+// failSplit gives up the copy. The children keep their IDs until the placement driver decides.
+func (a *applier) failSplit(x *split, reason string) error {
+	a.store.log.Warn("lost the copy for a split", "shard", x.id(), "cause", reason)
+	a.store.metrics.splits.failed.Inc()
+	if err := a.stopTracking(x); err != nil {
+		return err
+	}
+	a.store.setStage(x, pdpb.SplitStage_SPLIT_STAGE_FAILED, func() { x.reason = reason })
+	return nil
+}
+
+// stopTracking drops the track, and the copies that no child is about to take.
+func (a *applier) stopTracking(x *split) error {
+	if x.copying != nil {
+		x.copying.cancelled.Store(true)
+	}
+	x.track = nil
+	x.backlog.Store(0)
+	if err := a.dropOwned(&x.trackSpace); err != nil {
+		return err
+	}
+	for i := range x.children {
+		c, forming := &x.children[i], false
+		a.store.update(x.childID(i), func(l *lifecycle) { forming = l.phase == phaseForming })
+		if forming || c.begun.Load() {
+			continue // releaseChildren learns the outcome
+		}
+		if err := a.dropOwned(&c.space); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishSplit removes a split that has no building child left.
+func (a *applier) finishSplit(x *split) error {
+	if err := a.stopTracking(x); err != nil {
+		return err
+	}
+	a.splits = slices.DeleteFunc(a.splits, func(each *split) bool { return each == x })
+	a.splitCount.Add(-1)
+	a.store.mu.Lock()
+	delete(a.store.splits, x.id())
+	a.store.mu.Unlock()
+	a.store.changed()
+	// If a power failure brings the record back, the next start finishes the split again.
+	return a.commit(false, func(b engine.Batch) error {
+		b.Delete(engine.Local, numberedKey(splitPrefix, x.parent.Id))
+		return nil
+	})
+}
+
+// commit writes one batch of its own.
+func (a *applier) commit(sync bool, fill func(engine.Batch) error) error {
+	b := a.store.config.Engine.NewBatch()
+	defer b.Release()
+	if err := fill(b); err != nil {
+		return err
+	}
+	return a.store.config.Engine.Commit(b, sync)
+}

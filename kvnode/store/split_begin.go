@@ -1,0 +1,110 @@
+package store
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// beginChildren starts the building children of a parent that has ended (S14). Each is then created
+// like any replica. The sync that makes it running also covers the parent's end and its own space,
+// because batches are recovered in order.
+func (a *applier) beginChildren(x *split, parent *fsm.Machine) error {
+	end := parent.Configuration().End
+	ended, err := parseSplit(end.Split)
+	if err != nil {
+		return err
+	}
+	if !x.is(ended) {
+		return a.failSplit(x, "the shard ended in another attempt")
+	}
+	if err := a.follow(x, x.track.Backlog()); err != nil {
+		return err
+	}
+	for i, c := range ended.Split.Children {
+		if err := a.beginChild(&x.children[i], ended.BegunChild(c, end.At.Index, end.At.Term), parent); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *applier) beginChild(c *splitChild, record *metapb.Shard, parent *fsm.Machine) error {
+	s, id := a.store, ident.ShardID(record.Id)
+	// Only a building child is certain not to have written to its space.
+	building := func(l *lifecycle) bool { return l.phase == phaseBuilding && c.space != 0 && !s.stopping }
+	due := false
+	s.update(id, func(l *lifecycle) { due = building(l) })
+	if !due {
+		return nil
+	}
+	f := &creation{row: record, space: c.space, origin: c}
+	err := a.commit(false, func(b engine.Batch) (err error) {
+		f.state, f.conf, err = parent.Inherit(b, c.space, votersOf(record))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.update(id, func(l *lifecycle) {
+		if !building(l) {
+			return
+		}
+		f.catalogue = &localpb.Replica{Shard: record, Peer: l.reserved.Peer, State: localpb.ReplicaState_REPLICA_STATE_RUNNING}
+		if !f.conf.Votes(ident.PeerID(l.reserved.Peer)) {
+			f.rejoinReason = fmt.Sprintf("it got its replica ID after the split of shard %d was ready", record.Parent)
+		}
+		s.beginForming(f)
+	})
+	return nil
+}
+
+func votersOf(record *metapb.Shard) (voters []ident.PeerID) {
+	for _, m := range record.GetFormation().GetMembers() {
+		voters = append(voters, ident.PeerID(m.Id))
+	}
+	return voters
+}
+
+// childBegun starts the election of a child that has begun on its copy.
+func (w *worker) childBegun(h *replicaHandle) {
+	w.store.metrics.splits.begun.Inc()
+	w.store.log.Info("began the child of a split", "shard", h.shard, "parent", h.row.Parent, "replica", h.raft.Identity().Peer)
+	if w.checkPermit(h) {
+		h.raft.ElectEarly()
+		w.touch(h)
+	}
+}
+
+// copyHold is how long the parent of a building child has applied nothing. Store.mu guards it.
+type copyHold struct {
+	applied uint64
+	sinceMs uint64
+	begun   bool
+}
+
+// holdsCopy reports whether a building child should ignore the instruction to begin without its
+// copy (S17). Its parent is most likely about to end, and a snapshot would take minutes. The caller
+// holds s.mu.
+func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
+	id := ident.ShardID(promised.Parent)
+	x, parent := s.splits[id], s.lifecycleOf(id)
+	if !promised.FormedBySplit() || x == nil || x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED ||
+		!x.parent.Split.HasChild(promised.Id) {
+		return false
+	}
+	if parent.running == nil {
+		return parent.busy() || parent.sealed != nil && parent.sealed.conf.End != nil
+	}
+	applied, now := parent.running.appliedIndex.Load(), s.config.Raft.Elapsed()
+	if !l.hold.begun || l.hold.applied != applied {
+		l.hold = copyHold{applied: applied, sinceMs: now, begun: true}
+	}
+	return parent.running.end.Load() != nil || time.Duration(now-l.hold.sinceMs)*time.Millisecond < s.config.CopyHold
+}

@@ -1,0 +1,159 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// copier copies parents into the spaces of their children (S8), one at a time and at a bounded rate.
+type copier struct {
+	store *Store
+	jobs  mailbox[*copyJob]
+	queue []*copyJob // owned by the loop
+}
+
+// copyJob is one copy. It passes from an applier to the copier and back.
+type copyJob struct {
+	applier *applier
+	copy    fsm.Copy
+	size    engine.Size // of the parent
+	// done runs on the applier. The spaces that it does not take are dropped.
+	done func() error
+
+	cancelled atomic.Bool
+	keysRead  atomic.Uint64
+
+	// The result.
+	spaces [fsm.Children]engine.Space
+	err    error
+}
+
+var errCopyCancelled = errors.New("the copy was cancelled")
+
+// export prepares to copy the wanted children from a space, as it is now.
+func (a *applier) export(space engine.Space, cut fsm.Cut, wanted [fsm.Children]bool) (*copyJob, error) {
+	e := a.store.config.Engine
+	view, err := e.View(space)
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	it, err := view.Export()
+	if err != nil {
+		return nil, err
+	}
+	j := &copyJob{applier: a, copy: fsm.Copy{Export: it, Cut: cut}, size: view.Size()}
+	for i := range wanted {
+		if !wanted[i] {
+			continue
+		}
+		importer, err := e.Import()
+		if err != nil {
+			j.close()
+			return nil, err
+		}
+		j.copy.To[i] = importer
+	}
+	return j, nil
+}
+
+func (c *copier) run(ctx context.Context) {
+	for c.jobs.signal.wait(ctx) {
+		began := time.Now()
+		due := time.Duration(c.runOnce()) * time.Second / time.Duration(c.store.config.CopyBytesPerSecond)
+		select {
+		case <-time.After(due - time.Since(began)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// runOnce is one turn of the loop. It returns the bytes that it has read.
+func (c *copier) runOnce() int {
+	c.queue = append(c.queue, c.jobs.drain(nil)...)
+	if len(c.queue) == 0 || c.store.faulted.Load() {
+		return 0
+	}
+	j := c.queue[0]
+	bytes, done := j.step(c.store.config.CopyStepBytes)
+	c.store.metrics.splits.copiedBytes.Add(float64(bytes))
+	if done {
+		c.queue[0] = nil
+		c.queue = c.queue[1:]
+		c.finish(j)
+	}
+	if len(c.queue) > 0 {
+		c.jobs.signal.notify()
+	}
+	return bytes
+}
+
+func (j *copyJob) step(limit int) (bytes int, done bool) {
+	if j.cancelled.Load() {
+		j.err = errCopyCancelled
+		return 0, true
+	}
+	bytes, done, j.err = j.copy.Step(limit)
+	j.keysRead.Store(j.copy.Keys)
+	return bytes, done || j.err != nil
+}
+
+// finish turns the imports into spaces. A crash leaves them to the next start, which drops them.
+func (c *copier) finish(j *copyJob) {
+	defer j.close()
+	for i, importer := range j.copy.To {
+		if importer == nil || j.err != nil {
+			continue
+		}
+		space, err := importer.Finish()
+		if err != nil {
+			c.store.fault("import the copy of a shard", err)
+			return
+		}
+		j.spaces[i] = space
+	}
+	j.applier.jobs.post(job{task: copyEnded{j}})
+}
+
+// close releases the export, and the imports that were not finished.
+func (j *copyJob) close() {
+	j.copy.Export.Close()
+	for _, importer := range j.copy.To {
+		if importer != nil {
+			importer.Abort()
+		}
+	}
+}
+
+// close ends the copies of a store that stops.
+func (c *copier) close() {
+	for _, j := range append(c.queue, c.jobs.drain(nil)...) {
+		j.close()
+	}
+	c.queue = nil
+}
+
+// copiedBytes estimates the progress by keys, because the size of a space is that on the disk.
+func (j *copyJob) copiedBytes() uint64 {
+	part := float64(j.keysRead.Load()) / float64(max(1, j.size.Keys))
+	return uint64(min(1, part) * float64(j.size.Bytes))
+}
+
+// copyEnded returns a job to its applier.
+type copyEnded struct{ *copyJob }
+
+func (t copyEnded) execute(a *applier) bool {
+	err := t.done()
+	for i := 0; i < len(t.spaces) && err == nil; i++ {
+		err = a.dropOwned(&t.spaces[i])
+	}
+	if err != nil {
+		a.store.fault("record the copy of a shard", err)
+	}
+	return err == nil
+}

@@ -1,0 +1,150 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// maxReplayBytes bounds the writes that one batch replays, but for its last record.
+const maxReplayBytes = 1 << 20
+
+// flush adds a machine's writes to the batch, and to the track if its shard is being split (S7).
+func (a *applier) flush(m *fsm.Machine) error {
+	for _, x := range a.splits {
+		if x.track != nil && x.parentSpace == m.Space() {
+			return x.track.Flush(m, a.batch)
+		}
+	}
+	return m.Flush(a.batch)
+}
+
+// advanceSplits runs after each batch, before anything else changes its shards.
+func (a *applier) advanceSplits(runs []job) bool {
+	for _, x := range a.splits {
+		if err := a.advance(x, runs); err != nil {
+			a.store.fault(fmt.Sprintf("split shard %v", x.id()), err)
+			return false
+		}
+	}
+	return true
+}
+
+func (a *applier) advance(x *split, runs []job) error {
+	var last *job // a boundary entry ends its batch (L5)
+	for i := range runs {
+		if runs[i].replica.shard == x.id() {
+			last = &runs[i]
+		}
+	}
+	if last == nil {
+		return nil
+	}
+	m := last.replica.machine
+	if last.run.Marked != nil && x.stage == pdpb.SplitStage_SPLIT_STAGE_PREPARED {
+		return a.mark(x, m, last.run.Marked)
+	}
+	if x.track == nil || x.parentSpace != m.Space() {
+		return nil
+	}
+	before := x.backlog.Swap(x.track.Backlog())
+	switch backlog := x.track.Backlog(); {
+	case x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED:
+	case m.Configuration().End != nil:
+		return a.beginChildren(x, m)
+	case backlog > uint64(a.batchBytes):
+		// Twice what was added, so that it catches up under any load (S10). A smaller backlog
+		// waits for the next tick, which saves a commit.
+		return a.follow(x, max(2*(backlog-before), uint64(a.batchBytes)))
+	}
+	return nil
+}
+
+// mark exports the parent at the attempt's first Mark, and tracks its writes from there (S7).
+func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
+	marked, err := parseSplit(value)
+	if err != nil || !x.is(marked) {
+		return err
+	}
+	j, err := a.export(parent.Space(), cutOf(x.parent), [fsm.Children]bool{true, true})
+	if err != nil {
+		return a.failSplit(x, "it cannot copy its replica: "+err.Error())
+	}
+	x.parentSpace = parent.Space()
+	index := parent.State().Applied.Index
+	j.done = func() error { return a.recordCopy(x, j, index) }
+	a.store.setStage(x, pdpb.SplitStage_SPLIT_STAGE_COPYING, func() { x.copying = j })
+	a.store.copier.jobs.post(j)
+	a.store.log.Info("copying a shard for its split", "shard", x.id(), "children", x.parent.Split.ChildIDs(), "at", index, "bytes", j.size.Bytes)
+	return a.store.openTrack(x)
+}
+
+// recordCopy makes a complete copy durable (S8). The sync covers the track so far.
+func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
+	if !slices.Contains(a.splits, x) || x.track == nil {
+		return nil
+	}
+	if j.err != nil {
+		return a.failSplit(x, "it cannot copy its replica: "+j.err.Error())
+	}
+	record := proto.CloneOf(x.record)
+	record.ParentSpace, record.MarkIndex = uint32(x.parentSpace), markIndex
+	err := a.commit(true, func(b engine.Batch) error {
+		for i, s := range j.copy.Summaries {
+			s.Complete(b, j.spaces[i])
+			record.Copies = append(record.Copies, &localpb.SplitCopy{Space: uint32(j.spaces[i]), Records: s.Records, Expiries: s.Expiries, Sum: s.Sum})
+		}
+		putSplit(b, record)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for i := range x.children {
+		x.children[i].space, j.spaces[i] = j.spaces[i], 0
+	}
+	a.store.setStage(x, pdpb.SplitStage_SPLIT_STAGE_COPIED, func() { x.record = record })
+	a.queueReview(x)
+	return nil
+}
+
+// follow replays about limit bytes of the track into the children (S10).
+func (a *applier) follow(x *split, limit uint64) error {
+	goal := x.track.Backlog() - min(limit, x.track.Backlog())
+	for x.track.Backlog() > goal {
+		before := x.track.Backlog()
+		if err := a.replay(x, int(min(before-goal, maxReplayBytes))); err != nil {
+			return err
+		}
+		x.backlog.Store(x.track.Backlog())
+		a.store.metrics.splits.followedBytes.Add(float64(before - x.track.Backlog()))
+	}
+	return nil
+}
+
+func (a *applier) replay(x *split, limit int) error {
+	e := a.store.config.Engine
+	track, err := e.View(x.trackSpace)
+	if err != nil {
+		return err
+	}
+	defer track.Release()
+	var children [fsm.Children]engine.View
+	for i := range x.children {
+		if x.children[i].space == 0 {
+			continue
+		}
+		children[i], err = e.View(x.children[i].space)
+		if err != nil {
+			return err
+		}
+		defer children[i].Release()
+	}
+	return a.commit(false, func(b engine.Batch) error { return x.track.Replay(b, track, cutOf(x.parent), children, limit) })
+}

@@ -1,0 +1,172 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// rescue copies a child from its parent when no store that answers has the child's state (S17,
+// S18). The child is sealed and has no data. It stays sealed and gets the copy as its data, so it
+// starts, or is recovered, like any sealed replica.
+//
+// A parent that has ended gives exactly the child's base. One that has not gives an older state, and
+// is copied only for the attempt of a forced recovery, which ends the child's generation.
+type rescue struct {
+	child  *metapb.Shard // the record in the instruction
+	sealed *sealedReplica
+	space  engine.Space // the parent's
+}
+
+// copyParent handles the instruction.
+func (s *Store) copyParent(l *lifecycle, child *metapb.Shard) {
+	parent := s.lifecycleOf(ident.ShardID(child.Parent))
+	if l.phase != phaseSealed || l.sealed.row.Space != 0 || l.rescuing || parent.busy() {
+		return
+	}
+	t := &rescue{child: proto.CloneOf(child), sealed: l.sealed}
+	switch {
+	case parent.running != nil:
+		t.space = parent.running.view.Space()
+	case parent.sealed != nil:
+		t.space = engine.Space(parent.sealed.row.Space)
+	}
+	if t.space != 0 {
+		l.rescuing = true
+		s.workerOf(parent.shard).applier.jobs.post(job{task: t})
+	}
+}
+
+func (t *rescue) id() ident.ShardID { return ident.ShardID(t.child.Id) }
+
+func (t *rescue) execute(a *applier) bool {
+	if err := t.start(a); err != nil {
+		a.store.log.Warn("cannot copy a child from its parent", "shard", t.id(), "parent", t.child.Parent, "cause", err)
+		t.end(a.store)
+	}
+	return true
+}
+
+func (t *rescue) end(s *Store) { s.update(t.id(), func(l *lifecycle) { l.rescuing = false }) }
+
+func (t *rescue) start(a *applier) error {
+	parent, err := t.openParent(a)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	// The child is the second one if the parent's range begins before its own.
+	wanted, cut := 0, fsm.Cut(t.child.Range.GetLast())
+	if first := t.child.Range.GetFirst(); first > t.parentFirst(a.store) {
+		wanted, cut = 1, fsm.Cut(first-1)
+	}
+	j, err := a.export(t.space, cut, [fsm.Children]bool{wanted == 0, wanted == 1})
+	if err != nil {
+		return err
+	}
+	exported := basisOf(parent)
+	j.done = func() error { return t.record(a, j, wanted, exported) }
+	a.store.copier.jobs.post(j)
+	a.store.log.Warn("copying a child from its parent, because no store that answers has its state", "shard", t.id(), "parent", t.child.Parent)
+	return nil
+}
+
+// parentFirst is the first hash of the parent.
+func (t *rescue) parentFirst(s *Store) (first uint32) {
+	s.update(ident.ShardID(t.child.Parent), func(l *lifecycle) {
+		if l.running != nil {
+			first = l.running.row.Range.GetFirst()
+		} else if l.sealed != nil {
+			first = l.sealed.row.Shard.Range.GetFirst()
+		}
+	})
+	return first
+}
+
+// openParent returns a machine on the parent's space, if the child may be copied from it.
+func (t *rescue) openParent(a *applier) (*fsm.Machine, error) {
+	view, err := a.store.config.Engine.View(t.space)
+	if err != nil {
+		return nil, err
+	}
+	state, conf, err := fsm.Load(view)
+	if err == nil {
+		err = t.check(state, conf.End)
+	}
+	if err != nil {
+		view.Release()
+		return nil, err
+	}
+	return fsm.NewMachine(ident.ShardID(t.child.Parent), 0, view, state, conf), nil
+}
+
+func (t *rescue) check(parent fsm.State, end *fsm.End) error {
+	seal := t.sealed.row.Seal
+	forced := t.child.GetSeal().GetRecovery() != nil && seal.Generation == t.child.Generation && seal.Attempt == t.child.Seal.Attempt
+	switch {
+	case forced && parent.Applied.Index > 0 && parent.Generation < t.child.Generation:
+		return nil
+	case end == nil || !t.child.FormedBySplit() || end.At != basePosition(t.child.Formation):
+		return errors.New("the parent has not ended at the child's base")
+	case seal.Generation > t.child.Generation:
+		return fmt.Errorf("generation %d of the child is over", t.child.Generation)
+	}
+	return nil
+}
+
+// basisOf is the index of the last entry that has changed the parent.
+func basisOf(parent *fsm.Machine) uint64 {
+	if end := parent.Configuration().End; end != nil {
+		return end.At.Index
+	}
+	return parent.State().Applied.Index
+}
+
+// record gives the child its copy, unless the parent or the child has changed meanwhile. The
+// placement driver then repeats the instruction if it is still needed.
+func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) error {
+	s := a.store
+	defer t.end(s)
+	parent, err := t.openParent(a)
+	if err == nil {
+		defer parent.Close()
+	}
+	if err := errors.Join(err, j.err); err != nil {
+		s.log.Warn("cannot copy a child from its parent", "shard", t.id(), "parent", t.child.Parent, "cause", err)
+		return nil
+	}
+	if basisOf(parent) != exported || !t.claim(s) {
+		return nil
+	}
+	space := j.spaces[child]
+	j.spaces[child] = 0
+	next := &sealedReplica{row: proto.CloneOf(t.sealed.row), damage: t.sealed.damage}
+	next.row.Space = uint32(space)
+	err = a.commit(true, func(b engine.Batch) (err error) {
+		j.copy.Summaries[child].Complete(b, space)
+		next.state, next.conf, err = parent.Inherit(b, space, votersOf(t.child))
+		putReplica(b, next.row)
+		return err
+	})
+	if err == nil {
+		s.workerOf(t.id()).inbox.post(sealWritten{sealed: next})
+	}
+	return err
+}
+
+// claim makes the child busy, if it is still the sealed replica that the rescue began with.
+func (t *rescue) claim(s *Store) (claimed bool) {
+	s.update(t.id(), func(l *lifecycle) {
+		claimed = l.phase == phaseSealed && l.sealed == t.sealed && !s.stopping
+		if claimed {
+			s.become(l, phaseSealing)
+		}
+	})
+	return claimed
+}

@@ -1,0 +1,372 @@
+package cluster
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A split replaces a shard, the parent, by two children (docs/internals/split.md). Its state is in
+// the parent's record, and each step is written there before stores are instructed:
+//
+//	BUILDING  the stores copy the parent                   then READY or VOID
+//	READY     the leader is told to end the parent         then ENDED or VOID
+//	ENDED     a store has proof of the end; children serve then DONE
+//	DONE      the parent's replicas are discarded
+//	VOID      the children's replicas are discarded
+//
+// Only READY is uncertain: the parent may have ended, and its children may serve, before the driver
+// hears of it. So READY becomes VOID only when the end can no longer count: the parent has applied a
+// higher fence, or a recovery has found a majority without it (S18).
+//
+// View.shards holds the shards that serve. A parent that has ended, and a child that has not begun,
+// are in View.dormant, where routes, health and the schedulers do not see them.
+
+const (
+	// readyBacklogBytes is how much a store may have left to follow when the parent ends.
+	readyBacklogBytes = 1 << 20
+	// splitStallTime is how long a split may make no progress before it is given up.
+	splitStallTime = 10 * time.Minute
+)
+
+// SplitStep is the next record of a parent, and those of its children if they change too. One
+// transaction writes them all.
+type SplitStep struct {
+	Parent   *metapb.Shard
+	Children []*metapb.Shard
+}
+
+// SplitSteps returns the next step of each split that can advance.
+func (v *View) SplitSteps(now time.Time) (steps []SplitStep) {
+	for _, sh := range v.splitting() {
+		if step := v.splitStep(sh, now); step.Parent != nil {
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// Splitting reports whether a split is neither done nor void.
+func (v *View) Splitting() bool { return len(v.splits) > 0 }
+
+// splitting lists the parents of those splits, by id.
+func (v *View) splitting() []*shard { return sortShards(v.splits) }
+
+func (sh *shard) splitState() metapb.SplitState { return sh.record.GetSplit().GetState() }
+
+func (v *View) splitStep(sh *shard, now time.Time) SplitStep {
+	if sh.ahead() {
+		return SplitStep{}
+	}
+	switch sh.splitState() {
+	case metapb.SplitState_SPLIT_STATE_BUILDING:
+		return SplitStep{Parent: v.afterBuilding(sh, now)}
+	case metapb.SplitState_SPLIT_STATE_READY:
+		if sh.endProven() {
+			return sh.ended()
+		}
+		return SplitStep{Parent: v.afterReady(sh, now)}
+	case metapb.SplitState_SPLIT_STATE_ENDED:
+		if v.whyParentKept(sh, now) == "" {
+			return SplitStep{Parent: sh.done(now)}
+		}
+	default: // it is over
+	}
+	return SplitStep{}
+}
+
+func (v *View) afterBuilding(sh *shard, now time.Time) *metapb.Shard {
+	if why := v.whyGivenUp(sh, now); why != "" {
+		return voided(sh.record, why, now)
+	}
+	if v.fencedOff(sh) {
+		return voided(sh.record, "a newer placement driver has instructed the shard", now)
+	}
+	if why := v.whyCopiesDiffer(sh); why != "" {
+		next := voided(sh.record, why, now)
+		next.Split.Diverged = true
+		return next
+	}
+	if _, waits := v.buildingStep(sh, now); waits != "" {
+		return nil
+	}
+	next := proto.CloneOf(sh.record)
+	next.Split.State = metapb.SplitState_SPLIT_STATE_READY
+	for _, c := range next.Split.Children {
+		for _, store := range next.Stores {
+			id := v.reportsOf(ident.ShardID(c.Shard))(ident.StoreID(store)).Peer
+			c.Members = append(c.Members, &metapb.Peer{Id: id, Store: store, Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		}
+	}
+	return next
+}
+
+// afterReady gives a split up in two steps. The reason in the record turns the leader's instruction
+// into a higher fence, and that fence or the end is applied first.
+func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
+	reason := sh.record.Split.CancelReason
+	if v.fencedOff(sh) {
+		if reason == "" {
+			reason = "a newer placement driver has instructed the shard"
+		}
+		return voided(sh.record, reason, now)
+	}
+	if reason != "" {
+		return nil
+	}
+	if why := v.whyGivenUp(sh, now); why != "" {
+		return cancelled(sh.record, why, now)
+	}
+	return nil
+}
+
+// fencedOff reports whether a replica has applied a fence above that of the split. Nothing counts
+// after an end, so the shard had not ended, and now it cannot in this generation. An instruction
+// names its generation, so it cannot in a later one either.
+func (v *View) fencedOff(sh *shard) bool {
+	reports := v.reportsOf(sh.id())
+	return slices.ContainsFunc(sh.record.Stores, func(store uint64) bool {
+		r := reports(ident.StoreID(store))
+		return r.GetEpoch().GetGeneration() == sh.record.Generation && below(sh.record.Split.Fence, r.Fence)
+	})
+}
+
+// whyGivenUp says why a pending split should not go on; "" if it should.
+func (v *View) whyGivenUp(sh *shard, now time.Time) string {
+	for _, id := range storeIDs(sh.record.Stores) {
+		s, r := v.stores[id], v.splitReport(sh, id)
+		switch {
+		case s == nil || v.gone(s, now):
+			return fmt.Sprintf("store %v is gone, and repair comes first", id)
+		case r.GetStage() == pdpb.SplitStage_SPLIT_STAGE_FAILED:
+			return fmt.Sprintf("store %v has no copy: %s", id, printable(r.Reason))
+		case diskUse(s.stats, 0) > v.splitLimits.diskStop():
+			return fmt.Sprintf("the disk of store %v has passed placement.disk-stop", id)
+		}
+	}
+	if lv := &sh.leaderView; lv.conf.generation == sh.record.Generation && !joint(lv.peers) && !sh.votersAreStores() {
+		return "the shard's members have changed"
+	}
+	if v.stalled(sh, now) {
+		_, waits := v.pendingStep(sh, now)
+		return fmt.Sprintf("no progress for %s: %s", inWords(splitStallTime), waits)
+	}
+	return ""
+}
+
+// votersAreStores reports whether the members are all voters, one on each allowed store.
+func (sh *shard) votersAreStores() bool {
+	peers := sh.leaderView.peers
+	return len(peers) == len(sh.record.Stores) && !slices.ContainsFunc(peers, func(p *metapb.Peer) bool {
+		return p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !sh.mayHost(ident.StoreID(p.Store))
+	})
+}
+
+// splitReport returns a store's report of the recorded attempt, nil if there is none.
+func (v *View) splitReport(sh *shard, store ident.StoreID) *pdpb.SplitReport {
+	if r := v.reportsOf(sh.id())(store).GetSplit(); sh.record.Split.HasChild(r.GetChild()) {
+		return r
+	}
+	return nil
+}
+
+// whyCopiesDiffer compares the complete copies (S9); "" if they are equal.
+func (v *View) whyCopiesDiffer(sh *shard) string {
+	var first *pdpb.SplitReport
+	var firstStore ident.StoreID
+	for _, id := range storeIDs(sh.record.Stores) {
+		switch r := v.splitReport(sh, id); {
+		case r.GetStage() != pdpb.SplitStage_SPLIT_STAGE_COPIED:
+		case first == nil:
+			first, firstStore = r, id
+		case r.MarkIndex != first.MarkIndex:
+			return fmt.Sprintf("stores %v and %v copied the shard at different indexes, %d and %d", firstStore, id, first.MarkIndex, r.MarkIndex)
+		case !slices.EqualFunc(r.Copies, first.Copies, func(a, b *pdpb.CopySummary) bool { return proto.Equal(a, b) }):
+			return fmt.Sprintf("stores %v and %v hold different records at index %d", firstStore, id, r.MarkIndex)
+		}
+	}
+	return ""
+}
+
+// splitPace is what one term has seen of a pending split's progress.
+type splitPace struct {
+	step         int
+	copied       uint64
+	leastBacklog uint64
+	progressed   time.Time
+	// The copy's first bytes seen, for its rate.
+	firstCopied uint64
+	firstSeen   time.Time
+}
+
+// stalled notes the progress of a split, and reports whether there has been none for too long.
+func (v *View) stalled(sh *shard, now time.Time) bool {
+	p := &sh.pace
+	step, _ := v.pendingStep(sh, now)
+	copied, _, backlog := v.copyProgress(sh)
+	if p.progressed.IsZero() || step > p.step {
+		p.step, p.leastBacklog, p.progressed = step, math.MaxUint64, now
+	}
+	if copied > p.copied || backlog < p.leastBacklog {
+		p.copied, p.leastBacklog, p.progressed = max(p.copied, copied), min(p.leastBacklog, backlog), now
+	}
+	if p.firstSeen.IsZero() && step == stepCopy {
+		p.firstCopied, p.firstSeen = copied, now
+	}
+	return now.Sub(p.progressed) > splitStallTime
+}
+
+// noteEnd keeps the proof of the newest generation (S16). A proof stays true.
+func (v *View) noteEnd(proof *pdpb.EndProof) {
+	if proof == nil {
+		return
+	}
+	if sh := v.anyShard(ident.ShardID(proof.Parent)); sh != nil && proof.Generation >= sh.end.GetGeneration() {
+		sh.end = proof
+	}
+}
+
+// endProven reports whether a store has proof that the recorded attempt ended the shard.
+func (sh *shard) endProven() bool {
+	return sh.end.GetGeneration() == sh.record.Generation && sh.record.Split.HasChild(sh.end.GetChild())
+}
+
+// endedUnrecorded reports whether the shard has ended although its record does not allow that (S5).
+func (sh *shard) endedUnrecorded() bool {
+	if sh.end == nil || sh.end.Generation < sh.record.Generation {
+		return false
+	}
+	return !sh.endProven() || sh.splitState() != metapb.SplitState_SPLIT_STATE_READY && !sh.record.Split.Ended()
+}
+
+// ended is the step that gives the parent's range to its children. It cancels a recovery.
+func (sh *shard) ended() SplitStep {
+	next := proto.CloneOf(sh.record)
+	if sh.sealing() {
+		next = sh.retired()
+	}
+	split := next.Split
+	split.State, split.CancelReason = metapb.SplitState_SPLIT_STATE_ENDED, ""
+	split.EndIndex, split.EndTerm = sh.end.Index, sh.end.Term
+	step := SplitStep{Parent: next}
+	for _, c := range split.Children {
+		step.Children = append(step.Children, next.BegunChild(c, split.EndIndex, split.EndTerm))
+	}
+	return step
+}
+
+// whyParentKept says why the replicas of an ended parent are still needed; "" if they may be
+// discarded (S22).
+func (v *View) whyParentKept(parent *shard, now time.Time) string {
+	for _, id := range parent.record.Split.ChildIDs() {
+		child := v.shards[ident.ShardID(id)]
+		if child == nil || child.sealing() || !v.led(child, now) || child.leaderView.conf.generation != child.record.Generation {
+			return fmt.Sprintf("shard %d has no leader", id)
+		}
+		for _, p := range child.leaderView.peers {
+			r := v.reportOf(child, p, now)
+			synced := r.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING && r.Durable >= max(1, child.record.Formation.BaseIndex)
+			if p.Role == metapb.PeerRole_PEER_ROLE_VOTER && !synced {
+				return fmt.Sprintf("shard %d does not run on store %d yet", id, p.Store)
+			}
+		}
+	}
+	return ""
+}
+
+func (sh *shard) done(now time.Time) *metapb.Shard {
+	next := proto.CloneOf(sh.record)
+	next.Stores = nil
+	next.Split.State, next.Split.EndedMs = metapb.SplitState_SPLIT_STATE_DONE, now.UnixMilli()
+	return next
+}
+
+// voided returns the record without its pending split.
+func voided(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
+	next := proto.CloneOf(record)
+	split := next.Split
+	split.State, split.CancelReason, split.EndedMs = metapb.SplitState_SPLIT_STATE_VOID, why, now.UnixMilli()
+	return next
+}
+
+// cancelled returns the record with which a pending split is given up, as far as that is safe.
+func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
+	if record.Split.State == metapb.SplitState_SPLIT_STATE_BUILDING {
+		return voided(record, why, now)
+	}
+	next := proto.CloneOf(record)
+	next.Split.CancelReason = why
+	return next
+}
+
+// CancelSplit returns the record that gives up a shard's split, or why it is too late.
+func (v *View) CancelSplit(id ident.ShardID, why string, now time.Time) (*metapb.Shard, error) {
+	switch sh := v.splits[id]; {
+	case sh == nil:
+		return nil, fmt.Errorf("shard %v is not being split", id)
+	case sh.ahead():
+		return nil, fmt.Errorf("shard %v: %s", id, sh.whyBlocked())
+	case sh.record.Split.Ended() || sh.endProven():
+		return nil, fmt.Errorf("shard %v has been replaced by %s, and a split cannot be undone", id, childrenInWords(sh.record.Split))
+	default:
+		return cancelled(sh.record, why, now), nil
+	}
+}
+
+func childrenInWords(split *metapb.Split) string {
+	return fmt.Sprintf("shards %d and %d", split.Children[0].Shard, split.Children[1].Shard)
+}
+
+// anyShard returns a shard whether or not it serves, nil if etcd does not know it.
+func (v *View) anyShard(id ident.ShardID) *shard {
+	if sh := v.shards[id]; sh != nil {
+		return sh
+	}
+	return v.dormant[id]
+}
+
+// file puts a shard whose record has changed into the lists that it belongs to.
+func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
+	id, split := sh.id(), sh.record.Split
+	if split.GetAttempt() != was.GetSplit().GetAttempt() {
+		sh.pace = splitPace{}
+	}
+	delete(v.splits, id)
+	if split.Pending() || split.GetState() == metapb.SplitState_SPLIT_STATE_ENDED {
+		v.splits[id] = sh
+	}
+	served := v.shards[id] != nil
+	if served && (!sh.record.Serves() || sh.record.Version != was.Version) {
+		v.changes++
+		v.rangesChanged = v.changes
+	}
+	switch serves := sh.record.Serves(); {
+	case serves && !served:
+		delete(v.dormant, id)
+		v.shards[id], v.sorted = sh, nil
+		v.observeEarlierReports(sh, now)
+	case !serves:
+		delete(v.shards, id)
+		v.dormant[id], v.sorted = sh, nil
+	}
+}
+
+// observeEarlierReports applies what the stores reported of a child before it served. They report
+// only changes, so they would not repeat it.
+func (v *View) observeEarlierReports(sh *shard, now time.Time) {
+	if sh.record.Parent == 0 {
+		return
+	}
+	for _, id := range storeIDs(sh.record.Stores) {
+		if r := v.reportsOf(sh.id())(id); r != nil {
+			v.observeReplica(v.stores[id], nil, r, now)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// splitInstruction is what a store must do for the pending split of a shard.
+func (v *View) splitInstruction(sh *shard, s *store) *pdpb.Order {
+	split := sh.record.Split
+	if !split.Pending() || sh.sealing() || sh.ahead() || !sh.mayHost(s.id()) {
+		return nil
+	}
+	instr, conf := &pdpb.Order{Shard: sh.record}, s.replicas[sh.id()].GetConfIndex()
+	building := split.State == metapb.SplitState_SPLIT_STATE_BUILDING
+	switch {
+	case building && v.splitReport(sh, s.id()) == nil:
+		instr.Step = &pdpb.Order_PrepareSplit{PrepareSplit: &pdpb.PrepareSplit{}}
+	case !sh.ledBy(s.replicas[sh.id()]):
+		return nil
+	case !building && split.CancelReason != "":
+		above := &metapb.Fence{Term: split.Fence.GetTerm(), Number: split.Fence.GetNumber() + 1}
+		instr.Step = &pdpb.Order_RaiseFence{RaiseFence: &pdpb.RaiseFence{Fence: above}}
+	case !sh.votersAreStores():
+		return nil
+	case !building:
+		instr.Step = &pdpb.Order_EndShard{EndShard: &pdpb.EndShard{ConfIndex: conf}}
+	case v.awaitsMark(sh):
+		instr.Step = &pdpb.Order_Mark{Mark: &pdpb.Mark{ConfIndex: conf}}
+	default:
+		return nil
+	}
+	return instr
+}
+
+// awaitsMark reports whether all stores are prepared, and none has reported the mark (S7).
+func (v *View) awaitsMark(sh *shard) bool {
+	return !slices.ContainsFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool {
+		return v.splitReport(sh, id).GetStage() != pdpb.SplitStage_SPLIT_STAGE_PREPARED
+	})
+}
+
+// discards lists the store's replicas that splits have left over, by shard.
+func (v *View) discards(s *store) (all []*pdpb.Order) {
+	leftOver := map[ident.ShardID]*shard{}
+	for id, r := range s.replicas {
+		if sh := v.dormant[id]; sh != nil && v.isLeftOver(sh, s, r) {
+			leftOver[id] = sh
+		}
+	}
+	for _, sh := range sortShards(leftOver) {
+		all = append(all, &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: s.replicas[sh.id()].Peer}}})
+	}
+	return all
+}
+
+// isLeftOver reports whether a replica belongs to the parent of a split that is done, or to a child
+// of a void one.
+func (v *View) isLeftOver(sh *shard, s *store, r *pdpb.ReplicaReport) bool {
+	if sh.record.Generation > 0 {
+		return sh.splitState() == metapb.SplitState_SPLIT_STATE_DONE
+	}
+	parent := v.anyShard(ident.ShardID(sh.record.Parent))
+	switch {
+	case parent == nil || parent.ahead():
+		return false
+	case parent.record.Split.HasChild(sh.record.Id) && parent.splitState() != metapb.SplitState_SPLIT_STATE_VOID:
+		return false
+	case r.GetEpoch().GetGeneration() == 0:
+		return true
+	}
+	// The child has begun. If etcd is an old copy, it may hold the only data. So it stays until a
+	// recovery has overruled the end (S18), and this store no longer has the ended parent.
+	own := s.replicas[parent.id()]
+	return parent.record.Version > sh.record.Version && (own == nil || own.GetEpoch().GetGeneration() > r.Epoch.Generation)
+}

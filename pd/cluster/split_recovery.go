@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A recovery and a split both change the parent's record by compare-and-swap, so one of them comes
+// first (S18). A child is recovered like any shard, but its data comes from its parent: it never
+// starts empty.
+
+// nextGeneration is that of the shard's recovery. The children of a split that is ready may have
+// begun on a minority, and routers may know them. The parent must supersede them.
+func (sh *shard) nextGeneration() uint32 {
+	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
+		return sh.record.Generation + 2
+	}
+	return sh.record.Generation + 1
+}
+
+const recoveryComesFirst = "the shard lost its majority and had to be recovered"
+
+// voidBuilding gives up a split that is not ready, in the record that begins a recovery.
+func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
+	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING {
+		return next
+	}
+	return voided(next, recoveryComesFirst, now)
+}
+
+// voidReady gives up a split that is ready, in the record that completes a recovery. No store that
+// took part in it had proof of the end, so no child had a majority.
+func voidReady(next *metapb.Shard, now time.Time) *metapb.Shard {
+	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_READY {
+		return next
+	}
+	next.Version += 2
+	return voided(next, recoveryComesFirst, now)
+}
+
+// stateless reports whether the shard is a child of which no store that answers has any state.
+func (v *View) stateless(sh *shard, now time.Time) bool {
+	if v.splits[ident.ShardID(sh.record.Parent)] == nil {
+		return false
+	}
+	return !slices.ContainsFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool {
+		s := v.stores[id]
+		return v.connected(s, now) && s.record.State != metapb.StoreState_STORE_STATE_REMOVED && s.replicas[sh.id()].GetApplied() > 0
+	})
+}
+
+// newestParent returns the connected store of a child that has the newest state of its parent, and
+// that report. They are zero if there is none.
+func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, report *pdpb.ReplicaReport) {
+	parent := v.splits[ident.ShardID(sh.record.Parent)]
+	if parent == nil {
+		return 0, nil
+	}
+	for _, id := range storeIDs(sh.record.Stores) {
+		r := v.reportsOf(parent.id())(id)
+		if v.connected(v.stores[id], now) && r.GetEpoch().GetGeneration() == parent.record.Generation && r.Applied > report.GetApplied() {
+			newest, report = id, r
+		}
+	}
+	return newest, report
+}
+
+// rescue tells a store to copy a child from its parent, if the child cannot get its state in any
+// other way (S17). Without an administrator's consent that parent must have ended.
+func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
+	r, now := s.replicas[sh.id()], s.lastReport
+	if r.GetState() != pdpb.ReplicaState_REPLICA_STATE_SEALED || sh.ahead() || !v.stateless(sh, now) {
+		return nil
+	}
+	due := false
+	if sh.record.GetSeal().GetRecovery() != nil {
+		source, _ := v.newestParent(sh, now)
+		due = source == s.id() && sh.isSealed(r)
+	} else if sh.record.FormedBySplit() && sh.hasMember(r.Peer) && now.Sub(sh.lastLed) >= v.timing.Leaderless {
+		due = s.replicas[ident.ShardID(sh.record.Parent)].GetEnd().GetParent() == sh.record.Parent
+	}
+	if !due {
+		return nil
+	}
+	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_CopyParent{CopyParent: &pdpb.CopyParent{}}}
+}
+
+// rescuedVoters returns the next voters of a child whose forced recovery starts from a copy of its
+// parent: all sealed stores, because such a copy knows no later change of the members. It returns
+// nil for any other recovery.
+func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (voters []*metapb.Peer) {
+	parent := v.splits[ident.ShardID(sh.record.Parent)]
+	if parent == nil || sh.record.Seal.Recovery == nil || base.generation() != parent.record.Generation+1 || base.Applied > parent.record.Split.EndIndex {
+		return nil
+	}
+	for _, t := range sealed {
+		voters = append(voters, &metapb.Peer{Id: t.Peer, Store: uint64(t.store)})
+	}
+	return voters
+}
+
+// whyStateless explains the outage of a child that has no state; "" if it has.
+func (v *View) whyStateless(sh *shard, now time.Time) (why, todo string) {
+	if !v.stateless(sh, now) || sh.record.GetSeal().GetRecovery() != nil {
+		return "", ""
+	}
+	why = fmt.Sprintf("it comes from a split of shard %d, and no store that answers has its state", sh.record.Parent)
+	if _, r := v.newestParent(sh, now); sh.record.FormedBySplit() && r.GetEnd().GetParent() == sh.record.Parent {
+		return why + "; it is being copied from that shard", ""
+	}
+	return why, fmt.Sprintf("start its other stores again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", sh.id())
+}
+
+// describeRescue adds to a dry run how a child without state would be recovered. It reports whether
+// it can be.
+func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {
+	store, parent := v.newestParent(sh, now)
+	if parent == nil {
+		return false
+	}
+	end := v.splits[ident.ShardID(sh.record.Parent)].record.Split.EndIndex
+	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with a copy of its parent, shard %d, which store %v has applied up to %d; the parent ended at %d",
+		sh.nextGeneration(), sh.record.Parent, store, min(parent.Applied, end), end))
+	r.Loss = append(r.Loss, fmt.Sprintf("every write to shard %v since the split", sh.id()))
+	return true
+}

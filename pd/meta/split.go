@@ -1,0 +1,72 @@
+package meta
+
+import (
+	"context"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// ReserveShards takes n shard IDs above all that were ever given, and above floor (S5). It returns
+// the first. IDs that the caller then does not use are lost, which does no harm.
+func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (ident.ShardID, error) {
+	last, err := t.readNumber(ctx, lastShardKey)
+	if err != nil {
+		return 0, err
+	}
+	highest := max(last.value, uint64(floor))
+	_, err = t.commit(ctx, []clientv3.Cmp{last.unchanged()}, []clientv3.Op{last.put(highest + uint64(n))})
+	return ident.ShardID(highest + 1), err
+}
+
+// Split writes one step of a split: the parent's next record and those of its children, or none of
+// them (S4). A child without a present record must not exist yet. Split returns the new records,
+// the parent's first.
+func (t *Term) Split(ctx context.Context, parent Resolved, children []Resolved) ([]Shard, error) {
+	conditions, writes, err := replace([]Resolved{parent})
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range children {
+		checkChild(parent.Next, c.Next)
+		record, err := encode(c.Next)
+		if err != nil {
+			return nil, err
+		}
+		key := shardKey(ident.ShardID(c.Next.Id))
+		conditions = append(conditions, unchanged(key, c.Shard.Revision))
+		writes = append(writes, clientv3.OpPut(key, record))
+	}
+	return t.resolve(ctx, append([]Resolved{parent}, children...), conditions, writes)
+}
+
+func checkChild(parent, child *metapb.Shard) {
+	invariant.True(child.Parent == parent.Id && parent.Split.HasChild(child.Id) && child.Serves() == parent.Split.Ended(),
+		"the record of shard %d does not fit the split of shard %d", child.Id, parent.Id)
+	if child.Serves() {
+		checkMembers(child.Formation)
+	}
+}
+
+// overrulesSplit reports whether the next record recovers a parent whose split was ready. It then
+// skips the children's generation and range version (S18).
+func (r *Resolved) overrulesSplit() bool {
+	return r.Shard.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_READY && r.Next.Generation != r.Shard.Generation
+}
+
+// checkSplit asserts that neither the end of a shard nor a void attempt is reverted.
+func (r *Resolved) checkSplit() {
+	was, next := r.Shard.GetSplit(), r.Next.GetSplit()
+	if next.GetAttempt() != was.GetAttempt() {
+		invariant.True(next.GetAttempt() == was.GetAttempt()+1 && !was.Pending() && !was.Ended(),
+			"shard %d begins split attempt %d after attempt %d in state %v", r.Next.Id, next.GetAttempt(), was.GetAttempt(), was.GetState())
+		return
+	}
+	invariant.True(next.GetState() >= was.GetState() && (!was.Ended() || next.Ended() && r.Next.Generation == r.Shard.Generation),
+		"the split of shard %d goes from %v to %v", r.Next.Id, was.GetState(), next.GetState())
+	invariant.True(!r.overrulesSplit() || next.GetState() == metapb.SplitState_SPLIT_STATE_VOID,
+		"shard %d is recovered, and its split is %v", r.Next.Id, next.GetState())
+}

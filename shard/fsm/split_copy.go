@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"github.com/twmb/murmur3"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Children is the number of shards that replace a parent.
+const Children = 2
+
+// Cut is the last hash of the first child.
+type Cut partition.Hash
+
+// childOf returns which child gets an engine key, if the key is hashed.
+func (c Cut) childOf(key []byte) (child int, hashed bool) {
+	hash, hashed := keys.HashOf(key)
+	if hash > partition.Hash(c) {
+		return 1, hashed
+	}
+	return 0, hashed
+}
+
+// CopySummary describes the records that a child got. Replicas that copy at one index get the same
+// (S9).
+type CopySummary struct {
+	Records, Expiries uint64
+	Sum               uint64 // of a hash of each record
+}
+
+// Copy passes the hashed records of an exported space to the importers of its children (S8). It
+// works in steps, so that its caller can pace and cancel it. It holds one record at a time.
+type Copy struct {
+	Export engine.Iterator
+	Cut    Cut
+	// To is nil for a child that is not wanted.
+	To [Children]engine.Importer
+
+	Summaries [Children]CopySummary
+	// Keys counts the user keys that were read.
+	Keys  uint64
+	begun bool
+}
+
+// Step reads about limit bytes, and reports how many and whether the export is exhausted.
+func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
+	it := c.Export
+	if !c.begun {
+		c.begun = true
+		it.First()
+	}
+	for ; it.Valid() && bytes < limit; it.Next() {
+		key, value := it.Key(), it.Value()
+		bytes += len(key) + len(value)
+		if err := c.add(key, value); err != nil {
+			return bytes, false, err
+		}
+	}
+	return bytes, !it.Valid(), it.Err()
+}
+
+func (c *Copy) add(key, value []byte) error {
+	if keys.Data.Has(key) {
+		c.Keys++
+	}
+	child, hashed := c.Cut.childOf(key)
+	if !hashed || c.To[child] == nil {
+		return nil
+	}
+	s := &c.Summaries[child]
+	s.Records++
+	s.Sum += murmur3.SeedSum64(murmur3.Sum64(key), value)
+	if keys.Expiry.Has(key) {
+		s.Expiries++
+	}
+	return c.To[child].Add(key, value)
+}
+
+// Complete adds to the batch what the imported space of a child lacks: its count of expiries.
+func (s CopySummary) Complete(b engine.Batch, child engine.Space) {
+	putExpiryCount(b, child, s.Expiries)
+}

@@ -1,0 +1,186 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// Track is a durable queue of a parent's writes since the mark of a split (S7, S10).
+//
+// The children are copied from the state at the mark while the parent goes on. The track takes the
+// parent's writes of hashed records in the batch that makes them, and later replays them into the
+// children in a batch that also removes them. After any crash, copy plus track is therefore exactly
+// the parent. Its records are numbered and read one by one, because an iterator would sort the
+// memtable and step over the tombstones of all earlier records.
+//
+// It has a space of its own, which is no part of the replicated state:
+//
+//	'p'            the position: u64 first and next number, u64 bytes between them
+//	'w' + number   writes, each as u8 kind, sized key and, for a put, sized value
+//
+// A Track belongs to the parent's applier. Each method changes it as if its batch were committed.
+type Track struct {
+	space       engine.Space
+	first, next uint64
+	backlog     uint64 // bytes
+}
+
+var trackPositionKey = []byte{'p'}
+
+const (
+	// trackRecordBytes is the size from which a record is closed.
+	trackRecordBytes = 256 << 10
+
+	trackedPut    = 1
+	trackedDelete = 2
+)
+
+// OpenTrack reads the position of a track. An empty space is an empty track.
+func OpenTrack(view engine.View) (*Track, error) {
+	t := &Track{space: view.Space()}
+	b, ok, err := view.Get(trackPositionKey)
+	if err != nil || !ok {
+		return t, err
+	}
+	r := parser{rest: b}
+	t.first, t.next, t.backlog = r.uint64(), r.uint64(), r.uint64()
+	if r.short {
+		return nil, errors.New("the position of the track is truncated")
+	}
+	return t, nil
+}
+
+// Backlog is the size of the writes that have not been replayed, in bytes.
+func (t *Track) Backlog() uint64 { return t.backlog }
+
+// Flush is Machine.Flush for a parent. It also appends the machine's writes to the track.
+func (t *Track) Flush(m *Machine, b engine.Batch) error {
+	tracked := &trackedBatch{Batch: b, track: t}
+	before := t.next
+	if err := m.Flush(tracked); err != nil {
+		return err
+	}
+	tracked.closeRecord()
+	if t.next != before {
+		t.putPosition(b)
+	}
+	return nil
+}
+
+// trackedBatch passes the writes of one machine on, and appends those of hashed records to a track.
+type trackedBatch struct {
+	engine.Batch
+	track  *Track
+	record []byte
+}
+
+func (b *trackedBatch) Put(s engine.Space, key, value []byte) {
+	b.Batch.Put(s, key, value)
+	b.add(trackedPut, key, value)
+}
+
+func (b *trackedBatch) Delete(s engine.Space, key []byte) {
+	b.Batch.Delete(s, key)
+	b.add(trackedDelete, key, nil)
+}
+
+func (b *trackedBatch) add(kind byte, key, value []byte) {
+	if _, hashed := keys.HashOf(key); !hashed {
+		return
+	}
+	b.record = appendSized(append(b.record, kind), key)
+	if kind == trackedPut {
+		b.record = appendSized(b.record, value)
+	}
+	if len(b.record) >= trackRecordBytes {
+		b.closeRecord()
+	}
+}
+
+func (b *trackedBatch) closeRecord() {
+	if len(b.record) == 0 {
+		return
+	}
+	t := b.track
+	b.Batch.Put(t.space, trackKey(t.next), b.record)
+	t.next++
+	t.backlog += uint64(len(b.record))
+	b.record = b.record[:0]
+}
+
+func trackKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{'w'}, number) }
+
+func (t *Track) putPosition(b engine.Batch) {
+	var position []byte
+	for _, v := range [...]uint64{t.first, t.next, t.backlog} {
+		position = binary.LittleEndian.AppendUint64(position, v)
+	}
+	b.Put(t.space, trackPositionKey, position)
+}
+
+// Replay adds the oldest writes to the batch, at least limit bytes if there are so many. Own is the
+// view of the track; that of a child is nil if the child is no longer wanted. All earlier batches
+// must be committed.
+func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
+	var expiries [Children]int64 // the change of each child's count
+	for bytes := 0; bytes < limit && t.first < t.next; t.first++ {
+		key := trackKey(t.first)
+		record, ok, err := own.Get(key)
+		if err != nil {
+			return err
+		}
+		if !ok || !replayRecord(b, record, cut, children, &expiries) {
+			return fmt.Errorf("record %d of the track is missing or malformed", t.first)
+		}
+		b.Delete(t.space, key)
+		bytes += len(record)
+		t.backlog -= uint64(len(record))
+	}
+	t.putPosition(b)
+	for i, change := range expiries {
+		if change == 0 {
+			continue
+		}
+		count, err := loadExpiryCount(children[i])
+		if err != nil {
+			return err
+		}
+		putExpiryCount(b, children[i].Space(), uint64(int64(count)+change))
+	}
+	return nil
+}
+
+// replayRecord reports whether the record was well formed. Counting the writes to the index of
+// expiries is exact, because a machine puts only absent entries and deletes only present ones.
+func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64) bool {
+	r := parser{rest: record}
+	for len(r.rest) > 0 {
+		kind, key := r.byte(), r.bytes()
+		var value []byte
+		if kind == trackedPut {
+			value = r.bytes()
+		}
+		i, hashed := cut.childOf(key)
+		if r.short || !hashed {
+			return false
+		}
+		if children[i] == nil {
+			continue
+		}
+		change := int64(1)
+		if kind == trackedPut {
+			b.Put(children[i].Space(), key, value)
+		} else {
+			b.Delete(children[i].Space(), key)
+			change = -1
+		}
+		if keys.Expiry.Has(key) {
+			expiries[i] += change
+		}
+	}
+	return true
+}

@@ -1,0 +1,21 @@
+package keys
+
+import "github.com/miruvor/miruvor/shard/partition"
+
+// expiryHeadBytes precede the user key in a key under Expiry.
+const expiryHeadBytes = 1 + 8
+
+// HashOf returns the hash that decides which child of a split gets an engine key (S7). Keys that
+// belong to the whole shard have none; fsm.Machine.Inherit says what becomes of them.
+func HashOf(key []byte) (hash partition.Hash, hashed bool) {
+	switch {
+	case Data.Has(key):
+		return partition.Of(UserKey(key)), true
+	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
+		return partition.Of(key[expiryHeadBytes:]), true
+	}
+	return 0, false
+}
+
+// Has reports whether an engine key begins with the prefix.
+func (p Prefix) Has(key []byte) bool { return len(key) > 0 && Prefix(key[0]) == p }

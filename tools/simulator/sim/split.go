@@ -1,0 +1,268 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// In runs with splits, the drivers split random shards with the real pd/cluster, and their children
+// again. Each initial shard is a key space of its own, with the whole hash range.
+//
+// A directed scenario goes into splitScenarios. It begins a split with World.beginSplit, waits for
+// a state with World.awaitSplit, and sets splits.onMoment to act at an exact step.
+
+// SplitSeeds is the first seed of the runs with splits. All higher seeds have them too.
+const SplitSeeds = 1 << 50
+
+// splits is the state of a run with splits.
+type splits struct {
+	// random lets the drivers begin and cancel splits by themselves.
+	random bool
+	// onMoment, if set, is called when a split reaches a moment, in the middle of an event. It must
+	// only schedule what it does.
+	onMoment func(m moment, n *node)
+
+	ended, void int
+}
+
+// moment is a step of a split after which a fault is most likely to find a bug.
+type moment int
+
+const (
+	splitBegun  moment = iota // in etcd; there is no node
+	splitReady                // likewise
+	endApplied                // by a node
+	childBegun                // on a node
+	endRecorded               // in etcd
+)
+
+const (
+	// maxSplits bounds the splits that end in a run, maxSplitAttempts those that begin.
+	maxSplits        = 3
+	maxSplitAttempts = 8
+	// copyHold is the stores' Config.CopyHold.
+	copyHold = 300 * millisecond
+)
+
+// drawSplits makes a run smaller, since its shards multiply and many such runs are needed.
+func (s *shape) drawSplits(w *World) {
+	s.splits, s.early = true, false
+	s.shards = pick(w, 1, 1, 1, 2)
+	s.members = s.members[:s.shards]
+	s.clients = 2 + w.rng.IntN(3)
+	s.largeValues = s.largeValues && w.odds(0.3)
+	s.copyStepBytes = pick(w, 32, 256, 64<<10)
+	s.copierDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
+	s.faultDuration = 1200 * millisecond
+	s.keys = 6
+	w.releases.finishing = true
+}
+
+// splitScenarios are those of the runs with splits.
+func splitScenarios() []scenario {
+	return []scenario{
+		{name: "splits in chaos", act: splitAtRandom, chaos: true},
+		{name: "splits with aimed faults", act: splitWithAimedFaults},
+		{name: "splits with aimed faults", act: splitWithAimedFaults},
+	}
+}
+
+// splitAtRandom lets the drivers split, once the cluster has the level for it.
+func splitAtRandom(w *World) {
+	w.checker.transfers = w.odds(0.3)
+	w.pd.moving = w.shape.moves
+	if !w.poll(settleTimeout, func() bool { return w.releases.level >= level.Split }) {
+		w.fail("the level is not raised after %v", settleTimeout)
+	}
+	w.advance(w.between(20*millisecond, 100*millisecond))
+	w.splits.random = true
+}
+
+// splitWithAimedFaults injects faults only right after the steps of splits. Among random faults
+// few splits get far.
+func splitWithAimedFaults(w *World) {
+	splitAtRandom(w)
+	faults := &injector{world: w}
+	w.network.faulty = w.odds(0.5)
+	w.splits.onMoment = func(m moment, n *node) {
+		if w.odds([...]float64{splitBegun: 0.15, splitReady: 0.4, endApplied: 0.25, childBegun: 0.1, endRecorded: 0.3}[m]) {
+			w.after(pick(w, 0, w.between(0, 3*millisecond), w.between(0, 40*millisecond)), func() { faults.injectAt(n) })
+		}
+	}
+	w.advance(w.shape.faultDuration)
+	faults.stopped, w.splits.onMoment = true, nil
+}
+
+// injectAt injects a fault at a node, or at any if it is nil.
+func (p *injector) injectAt(n *node) {
+	w := p.world
+	if p.stopped {
+		return
+	}
+	if n == nil || w.odds(0.3) {
+		n = pick(w, w.nodes...)
+	}
+	switch w.rng.IntN(8) {
+	case 0:
+		p.crash(n)
+	case 1:
+		p.loseLog(n)
+	case 2:
+		w.network.isolate(n.id)
+		w.after(w.between(50*millisecond, 700*millisecond), func() { clear(w.network.cut) })
+	case 3:
+		n.stall(applierLoop, w.between(50*millisecond, 700*millisecond))
+	case 4:
+		w.pd.failover()
+	case 5, 6:
+		p.strikeOthers(n)
+	default:
+		p.inject()
+	}
+}
+
+// strikeOthers keeps one node away for long, and crashes the others, with their logs if the run
+// allows that.
+func (p *injector) strikeOthers(away *node) {
+	w := p.world
+	if w.odds(0.7) {
+		away.crash()
+		w.after(w.between(200*millisecond, 1800*millisecond), away.start)
+	}
+	for _, n := range w.nodes {
+		switch {
+		case n == away || !n.up():
+		case w.quorumLoss():
+			p.loseLog(n)
+		case w.shape.disk:
+			w.powerCut(n)
+			w.after(w.between(5*millisecond, 100*millisecond), n.start)
+		default:
+			p.crash(n)
+		}
+	}
+}
+
+func (w *World) reach(m moment, n *node) {
+	if w.splits.onMoment != nil {
+		w.splits.onMoment(m, n)
+	}
+}
+
+// split writes the steps that are due, and now and then begins or cancels a split.
+func (d *driver) split() {
+	w, now := d.pd.world, d.pd.world.wallTime()
+	for _, step := range d.view.SplitSteps(now) {
+		if !d.write(step.Parent, step.Children...) {
+			return
+		}
+	}
+	if !w.splits.random || d.pd.settling || !w.odds(0.5) {
+		return
+	}
+	id := pick(w, w.shardIDs()...)
+	if next, err := d.view.CancelSplit(id, "at random", now); err == nil && w.odds(0.06) {
+		d.write(next)
+		return
+	}
+	if attempts := (len(d.pd.records) - w.shape.shards) / 2; w.splits.ended < maxSplits && attempts < maxSplitAttempts {
+		d.beginSplit(id)
+	}
+}
+
+// beginSplit reports whether the driver has begun to split a shard. Only the leader gets new IDs.
+func (d *driver) beginSplit(id ident.ShardID) bool {
+	now := d.pd.world.wallTime()
+	if !d.leads() || len(d.known) < len(d.pd.records) || d.view.MaySplit(id, now) != nil {
+		return false
+	}
+	step := d.view.BeginSplit(id, ident.ShardID(len(d.pd.records)+1), cluster.SplitOrigin{By: "simulator"}, now)
+	delete(d.moves, id)
+	return d.write(step.Parent, step.Children...)
+}
+
+// beginSplit has the leading driver split a shard as soon as it can, and reports whether it did.
+func (w *World) beginSplit(id ident.ShardID) bool {
+	return w.poll(settleTimeout, func() bool { return w.pd.newest().beginSplit(id) })
+}
+
+// awaitSplit reports whether a shard's split gets to a state in etcd.
+func (w *World) awaitSplit(id ident.ShardID, state metapb.SplitState, limit Time) bool {
+	return w.until(limit, func() bool { return w.pd.records[id-1].GetSplit().GetState() == state })
+}
+
+// storeChildren writes the records of children together with that of their parent.
+func (p *pd) storeChildren(parent *metapb.Shard, children []*metapb.Shard) {
+	w := p.world
+	for _, c := range children {
+		if int(c.Id) > len(p.records) {
+			p.records = append(p.records, shardRecord{})
+			w.shape.members = append(w.shape.members, slices.Clone(w.shape.members[parent.Id-1]))
+		}
+		p.records[c.Id-1] = shardRecord{c, p.records[c.Id-1].revision + 1}
+		if c.Serves() {
+			first := confOf{c.Generation, fsm.Configuration{Index: c.Formation.BaseIndex}}
+			for _, m := range c.Formation.Members {
+				first.Voters = append(first.Voters, m.Id)
+			}
+			w.membership.checkNewConf(ident.ShardID(c.Id), confOf{}, first)
+		}
+	}
+}
+
+// noteSplit follows the change of a split in etcd.
+func (p *pd) noteSplit(was, is *metapb.Shard) {
+	w := p.world
+	switch state := is.GetSplit().GetState(); {
+	case state == was.GetSplit().GetState():
+	case state == metapb.SplitState_SPLIT_STATE_BUILDING:
+		w.reach(splitBegun, nil)
+	case state == metapb.SplitState_SPLIT_STATE_READY:
+		w.reach(splitReady, nil)
+	case state == metapb.SplitState_SPLIT_STATE_ENDED:
+		w.splits.ended++
+		w.checker.moveKeys(ident.ShardID(is.Id), is.Split.ChildIDs())
+		w.reach(endRecorded, nil)
+	case state == metapb.SplitState_SPLIT_STATE_DONE:
+		w.checker.checkParentDropped(is)
+	default:
+		w.splits.void++
+		w.checker.checkVoid(was, is)
+	}
+}
+
+// unfinishedSplit describes a split that is under way or has left something behind, or returns "".
+func (w *World) unfinishedSplit() string {
+	for _, r := range w.pd.records {
+		if r.GetSplit().Pending() || r.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_ENDED {
+			return fmt.Sprintf("the split of shard %d is %v: %v", r.Id, r.Split.State, w.pd.newest().view.SplitProgress(ident.ShardID(r.Id), w.wallTime()))
+		}
+	}
+	for _, n := range w.nodes {
+		for _, r := range n.reports() {
+			if !w.pd.records[r.Shard-1].Serves() {
+				return fmt.Sprintf("store %v still has a replica of shard %d", n.id, r.Shard)
+			}
+		}
+		for _, s := range n.engine.Spaces() {
+			if s != engine.Local && n.shardIn(s) == 0 {
+				return fmt.Sprintf("store %v has space %d, which belongs to no replica", n.id, s)
+			}
+		}
+	}
+	return ""
+}
+
+// wholeRange is that of the initial shards.
+func wholeRange() *metapb.HashRange { return &metapb.HashRange{Last: math.MaxUint32} }
+
+func (t Time) duration() time.Duration { return time.Duration(t) * time.Microsecond }

@@ -1,0 +1,181 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A child's history is a copy of its parent's, in which the effects on its sibling's keys only keep
+// their places. Sequences, and so the floors of operations, therefore mean the same in both.
+//
+// The copy is made when a replica first applies the end. A recovery may still overrule that. The
+// keys move to the children once it cannot: when a child commits an entry, or etcd has the end.
+// From then on every operation on a key is checked against the child, whichever shard answers it.
+
+// lineage is what the checker knows of splits.
+type lineage struct {
+	// origins are by child, for every end that a replica has applied.
+	origins map[ident.ShardID]*origin
+	// children are by parent, once they have its keys.
+	children map[ident.ShardID][]ident.ShardID
+}
+
+// origin is where a child comes from.
+type origin struct {
+	record   *metapb.Shard
+	siblings []uint64 // both children
+	from     *history
+}
+
+func inRange(r *metapb.HashRange, key string) bool {
+	hash := uint32(partition.Of([]byte(key)))
+	return r.First <= hash && hash <= r.Last
+}
+
+// home is the shard that has a key now, from a shard that had it once.
+func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
+	for _, child := range x.lineage.children[id] {
+		if inRange(x.lineage.origins[child].record.Range, key) {
+			return x.home(child, key)
+		}
+	}
+	return id
+}
+
+// checkEnded checks the state of a replica whose shard has ended, and begins the histories of the
+// children if it is the first (S12).
+func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fsm.End) {
+	h := x.historyIn(id, state.Generation)
+	if at := h.marks[end.At.Index]; at.sequence != state.Sequence || at.time != state.Time || at.level != state.Level {
+		x.world.fail("shard %v ended at %d with %+v, and store %v has taken it to %+v", id, end.At.Index, at, n.id, state)
+	}
+	if state.Applied == end.At {
+		x.world.reach(endApplied, n)
+	}
+	parent := &metapb.Shard{}
+	if err := proto.Unmarshal(end.Split, parent); err != nil {
+		x.world.fail("the end of shard %v: %v", id, err)
+		return
+	}
+	for _, c := range parent.Split.Children {
+		child := ident.ShardID(c.Shard)
+		if x.lineage.origins[child] != nil {
+			continue
+		}
+		if now := x.world.pd.records[id-1]; now.Generation == state.Generation && (!now.Split.HasChild(c.Shard) || now.Split.State != metapb.SplitState_SPLIT_STATE_READY) {
+			x.world.fail("shard %v ends in attempt %d, and etcd has %v", id, parent.Split.Attempt, now.Split)
+		}
+		o := &origin{parent.BegunChild(c, end.At.Index, end.At.Term), parent.Split.ChildIDs(), h}
+		x.lineage.origins[child] = o
+		x.versionBases[child] = maps.Clone(x.versionBases[id])
+		first := newHistory()
+		first.marks[end.At.Index] = h.marks[end.At.Index]
+		first.versionBase = new(state.Version() - state.Sequence)
+		first.inherit(o)
+		x.histories[child] = slices.Repeat([]*history{first}, int(o.record.Generation))
+	}
+}
+
+// inherit copies what the parent's history says about the child's keys.
+func (h *history) inherit(o *origin) {
+	h.effects = slices.Clone(o.from.effects)
+	for i := range h.effects {
+		if e := &h.effects[i]; e.foreign || !inRange(o.record.Range, e.key) {
+			*e = effect{foreign: true}
+		}
+	}
+	clear(h.keys)
+	for name, k := range o.from.keys {
+		if inRange(o.record.Range, name) {
+			own := *k
+			own.changes = slices.Clone(k.changes)
+			h.keys[name] = &own
+		}
+	}
+}
+
+// childApplied moves the keys when a child has committed an entry of its own.
+func (x *Checker) childApplied(id ident.ShardID, index uint64) {
+	if o := x.lineage.origins[id]; o != nil && index > o.record.Formation.BaseIndex {
+		x.moveKeys(ident.ShardID(o.record.Parent), o.siblings)
+	}
+}
+
+// moveKeys makes the children responsible for their parent's keys.
+func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
+	if known := x.lineage.children[parent]; known != nil {
+		if uint64(known[0]) != children[0] {
+			x.world.fail("shard %v has split into %v and into %v", parent, known, children)
+		}
+		return
+	}
+	for _, id := range children {
+		child := ident.ShardID(id)
+		o := x.lineage.origins[child]
+		if o == nil || o.from != x.history(parent) {
+			x.world.fail("shard %v takes over from shard %v, which has not ended in its newest generation", child, parent)
+			return
+		}
+		x.history(child).inherit(o) // clients have been answered since the first copy
+		x.lineage.children[parent] = append(x.lineage.children[parent], child)
+	}
+	for _, o := range x.operations {
+		if o.kind != scan {
+			o.shard = x.home(o.shard, o.key)
+		}
+	}
+}
+
+// checkVoid checks a split that is given up: its children must never have served, and if they may
+// have begun, the parent must supersede them (S18).
+func (x *Checker) checkVoid(was, is *metapb.Shard) {
+	begun := x.lineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
+	switch {
+	case x.lineage.children[ident.ShardID(is.Id)] != nil:
+		x.world.fail("the split of shard %d is void, and its children have served", is.Id)
+	case begun != nil && (is.Generation <= begun.record.Generation || is.Version <= begun.record.Version):
+		x.world.fail("shard %d ended in generation %d, and goes on in generation %d, version %d", is.Id, was.Generation, is.Generation, is.Version)
+	}
+}
+
+// checkParentDropped checks that a majority of each child has its state (S22).
+func (x *Checker) checkParentDropped(parent *metapb.Shard) {
+	for _, id := range parent.Split.ChildIDs() {
+		members, have := x.world.shape.members[id-1], 0
+		for _, n := range x.world.nodes {
+			if n.reached(ident.ShardID(id)).index >= parent.Split.EndIndex {
+				have++
+			}
+		}
+		if 2*have <= len(members) {
+			x.world.fail("shard %d is dropped, and only %d stores have its child %d", parent.Id, have, id)
+		}
+	}
+}
+
+// checkChild checks what checkInstalled does not of a space that a child begins with.
+func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint32) {
+	o := x.lineage.origins[id]
+	if o == nil || p.index != o.record.Formation.BaseIndex {
+		return
+	}
+	if stored, indexed, err := n.countExpiries(engine.Space(space)); err != nil || stored != indexed {
+		x.world.fail("store %v begins shard %v with a count of %d expiries, and its index has %d (%v)", n.id, id, stored, indexed, err)
+	}
+	x.world.reach(childBegun, n)
+}
+
+// startsWithCopy reports whether a space that no replica has run on is being filled by a split.
+func (n *node) startsWithCopy(s engine.Space) bool {
+	row := n.rows[n.shardIn(s)]
+	return row == nil || row.State == localpb.ReplicaState_REPLICA_STATE_SEALED
+}

@@ -1,0 +1,82 @@
+package sim
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// Clients stand in for routers: they learn of a split from a refusal or, late, from etcd.
+
+// route returns where the client sends an operation. A scan stays with the shard that it began on.
+func (c *client) route(o *operation) *kvpb.Target {
+	record := c.world.pd.records[o.first-1]
+	target := &kvpb.Target{Shard: record.Id, Epoch: &metapb.Epoch{Generation: max(1, record.Generation), Version: record.Version}}
+	if o.kind == scan {
+		return target
+	}
+	for {
+		successors := c.successorsOf(ident.ShardID(target.Shard))
+		i := slices.IndexFunc(successors, func(s *kvpb.Successor) bool { return inRange(s.Range, o.key) })
+		if i < 0 {
+			return target
+		}
+		target = &kvpb.Target{Shard: successors[i].Shard, Epoch: proto.CloneOf(successors[i].Epoch)}
+		if r := c.world.pd.records[target.Shard-1]; r.Generation > 0 {
+			target.Epoch = &metapb.Epoch{Generation: r.Generation, Version: r.Version}
+		}
+	}
+}
+
+// successorsOf returns what the client believes has replaced a shard.
+func (c *client) successorsOf(id ident.ShardID) []*kvpb.Successor {
+	w := c.world
+	record, known := w.pd.records[id-1], c.successors[id]
+	superseded := known != nil && known[0].Epoch.Version < record.Version
+	if superseded && w.odds(0.3) {
+		delete(c.successors, id)
+	}
+	if known == nil && record.GetSplit().Ended() && w.odds(0.3) {
+		for _, child := range record.Split.Children {
+			c.successors[id] = append(c.successors[id], &kvpb.Successor{
+				Shard: child.Shard, Range: child.Range, Epoch: &metapb.Epoch{Generation: record.Generation + 1, Version: record.Version + 1},
+			})
+		}
+	}
+	return c.successors[id]
+}
+
+// learn notes the successors in a refusal, unless the shard has superseded them.
+func (c *client) learn(d *kvpb.ErrorDetail) {
+	if s := d.GetSuccessors(); s != nil && s[0].Epoch.Version > c.world.pd.records[d.Shard-1].Version {
+		c.successors[ident.ShardID(d.Shard)] = s
+	}
+}
+
+// scanned picks the shard for a scan of an initial shard's keys.
+func (c *client) scanned(id ident.ShardID) ident.ShardID {
+	for {
+		successors := c.successorsOf(id)
+		if successors == nil {
+			return id
+		}
+		id = ident.ShardID(pick(c.world, successors...).Shard)
+	}
+}
+
+// keyIn returns a key that a shard owns, and its initial shard.
+func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
+	initial = id
+	for parent := w.pd.records[id-1].Parent; parent != 0; parent = w.pd.records[parent-1].Parent {
+		initial = ident.ShardID(parent)
+	}
+	key = initial.String() + "/end"
+	for r := w.pd.records[id-1].Range; r != nil && !inRange(r, key); {
+		key += "+"
+	}
+	return initial, key
+}
