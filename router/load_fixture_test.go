@@ -66,7 +66,7 @@ type twoRouters struct {
 	auditLog  string
 }
 
-func openTwo(t *testing.T, c router.Config) *twoRouters {
+func openTwo(t *testing.T, c router.Config, moreUsers ...*pdpb.User) *twoRouters {
 	cluster := routertest.New(t, 3, 4)
 	two := &twoRouters{t: t, a: &fixture{Cluster: cluster}, b: &fixture{Cluster: cluster}, tokens: map[string]string{}}
 	own := func(prefix string) []*pdpb.Grant {
@@ -82,6 +82,7 @@ func openTwo(t *testing.T, c router.Config) *twoRouters {
 		token, secret := access.NewToken("test")
 		two.tokens[u.Name], u.Tokens = token, []*pdpb.Secret{secret}
 	}
+	users = append(users, moreUsers...)
 	two.placement = &listingPlacement{Placement: routertest.Placement{Cluster: cluster}, policy: &pdpb.AccessPolicy{Enabled: true, Users: users}}
 	two.auditLog = filepath.Join(t.TempDir(), "audit")
 	c.Placement, c.AuditLog = two.placement, two.auditLog

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
 // intercept charges unary responses to the budget.
@@ -19,6 +20,10 @@ func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryS
 	case *kvpb.GetResponse:
 		return l.charge(m, len(m.Value))
 	case *kvpb.BatchGetResponse:
+		return l.charge(m, m.SizeVT())
+	case *loadpb.GetLoadResponse:
+		return l.charge(m, m.SizeVT())
+	case *loadpb.ListClientsResponse:
 		return l.charge(m, m.SizeVT())
 	case interface {
 		vtcodec.Message

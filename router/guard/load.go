@@ -79,16 +79,18 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	switch {
 	case c.credentials != nil:
 		return c.credentials.Header(), ""
-	case c.certificate != nil && v.err == nil:
+	case v.user != nil && c.certificate != nil && v.state.policy.Certificate(c.certificate).User != "":
 		return "", v.name
 	}
 	return "", ""
 }
 
 // OnBehalfOf returns the client of a router whose call c is. It has the call's Authorization
-// header, and a certificate only if certificateUser is not empty. The router must be trusted to
-// have verified that certificate.
-func (c *Caller) OnBehalfOf(certificateUser string) *Caller {
+// header, and a certificate only if certificateUser is not empty.
+//
+// Only a node is trusted to have verified that certificate. If another router names a user, the
+// client is refused: as an anonymous one it could have more rights than that user.
+func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	if c.guard == nil {
 		return c
 	}
@@ -96,8 +98,12 @@ func (c *Caller) OnBehalfOf(certificateUser string) *Caller {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	client.credentials = c.credentials
-	if certificateUser != "" {
+	switch {
+	case certificateUser == "":
+	case routerIsNode:
 		client.certificate = &x509.Certificate{Subject: pkix.Name{CommonName: certificateUser}}
+	default:
+		client.credentials = &access.Credentials{} // they match no user
 	}
 	return client
 }

@@ -26,6 +26,9 @@ func parseFilter(given *loadpb.ClientFilter) (filter, error) {
 	if given.SizeVT() > maxFilterBytes {
 		return f, invalid("the filter has more than %d bytes: no connection has such names", maxFilterBytes)
 	}
+	if len(given.ProtoReflect().GetUnknown()) > 0 { // ignoring a condition would match too many connections
+		return f, invalid("the filter has a field that this router does not know: upgrade the router, or leave the field out")
+	}
 	if !slices.Contains([]string{"", GRPC, Redis, HTTP}, f.GetProtocol()) {
 		return f, invalid("there is no protocol %.64q: choose grpc, redis or http", f.GetProtocol())
 	}

@@ -15,9 +15,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
 )
 
@@ -31,7 +33,11 @@ const (
 	// forwardedUserKey is the metadata of every call between routers. Its value is the user of the
 	// client's certificate, if the client has no other credentials.
 	forwardedUserKey = "miruvor-forwarded-user-bin"
+	// forwardedByKey has the instance of the calling router.
+	forwardedByKey = "miruvor-forwarded-by"
 )
+
+const sharedAddress = "another router answers at this address: give each its own --advertise-peer-addr"
 
 // callerOf returns the caller of a call. For a call from another router that is the router's client.
 //
@@ -44,14 +50,12 @@ func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	if len(users) == 0 {
 		return direct
 	}
-	if !tlsconfig.PeerFrom(ctx).Node {
-		return direct.OnBehalfOf("")
-	}
-	return direct.OnBehalfOf(users[0])
+	return direct.OnBehalfOf(users[0], tlsconfig.PeerFrom(ctx).Node)
 }
 
 // plan says which routers a call asks.
 type plan struct {
+	cluster      ident.ClusterID
 	self         *loadpb.Responder
 	includesSelf bool
 	peers        []string
@@ -67,7 +71,11 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 	if table == nil || s.addr.Load() == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	p := &plan{self: s.responder(), caller: caller, dial: s.config.Dial, release: func() {}}
+	// A call to itself comes on a new connection, so it would not spare that of the client.
+	if slices.Contains(metadata.ValueFromIncomingContext(ctx, forwardedByKey), s.instance) {
+		return nil, invalid(sharedAddress)
+	}
+	p := &plan{cluster: table.Cluster, self: s.responder(), caller: caller, dial: s.config.Dial, release: func() {}}
 	p.includesSelf = only == "" || only == p.self.Addr
 	if !local {
 		for _, r := range table.Routers {
@@ -107,17 +115,18 @@ type response interface{ GetCoverage() *loadpb.Coverage }
 func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	method func(loadpb.LoadClient, context.Context, Req, ...grpc.CallOption) (Resp, error), request Req,
 ) ([]Resp, *loadpb.Coverage) {
-	ctx, cancel := p.outgoingContext(ctx)
+	ctx, cancel := context.WithTimeout(ctx, timeForPeers(ctx))
 	defer cancel()
+	asCaller := metadata.NewOutgoingContext(ctx, p.callerMetadata())
 	responses, errs := make([]Resp, len(p.peers)), make([]error, len(p.peers))
 	var calls errgroup.Group
 	calls.SetLimit(maxDials)
 	for i, addr := range p.peers {
 		calls.Go(func() error {
-			conn, err := p.dial(addr)
+			conn, err := p.connect(ctx, addr)
 			if err == nil {
 				defer conn.Close()
-				responses[i], err = method(loadpb.NewLoadClient(conn), ctx, request)
+				responses[i], err = method(loadpb.NewLoadClient(conn), asCaller, request)
 			}
 			errs[i] = err
 			return nil
@@ -138,19 +147,41 @@ func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	return usable, coverage
 }
 
-// outgoingContext carries the caller's credentials. It ends before the caller's deadline, so that
-// the caller learns which router is late.
-func (p *plan) outgoingContext(ctx context.Context) (context.Context, context.CancelFunc) {
+// timeForPeers ends before the caller's deadline, so that the caller learns which router is late.
+func timeForPeers(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(peerTimeout, time.Until(deadline)*3/4)
+	}
+	return peerTimeout
+}
+
+// connect returns a connection to a router that names this cluster as its own. It sends no
+// credentials. A listed address may lead elsewhere: it may be a loopback address of another machine,
+// or have a new owner while no placement driver updates the list. Only TLS keeps out an impostor.
+func (p *plan) connect(ctx context.Context, addr string) (*grpc.ClientConn, error) {
+	conn, err := p.dial(addr)
+	if err != nil {
+		return nil, err
+	}
+	found, err := pdpb.NewDiscoveryClient(conn).Discover(ctx, &pdpb.DiscoverRequest{})
+	if err == nil && p.cluster.Conflicts(ident.ClusterID(found.Cluster)) {
+		err = invalid("a router of another cluster answers at this address: check its --advertise-peer-addr")
+	}
+	if err != nil {
+		_ = conn.Close() // no call is open
+		return nil, err
+	}
+	return conn, nil
+}
+
+// callerMetadata carries the caller's credentials.
+func (p *plan) callerMetadata() metadata.MD {
 	header, user := p.caller.Credentials()
-	md := metadata.Pairs(forwardedUserKey, user)
+	md := metadata.Pairs(forwardedUserKey, user, forwardedByKey, p.self.Instance)
 	if header != "" {
 		md.Set("authorization", header)
 	}
-	timeout := peerTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)*3/4)
-	}
-	return context.WithTimeout(metadata.NewOutgoingContext(ctx, md), timeout)
+	return md
 }
 
 // addToCoverage records the outcome of a call, and reports whether its response counts.
@@ -163,7 +194,7 @@ func addToCoverage(all *loadpb.Coverage, addr string, got *loadpb.Coverage, err 
 	case len(got.GetAnswered()) != 1:
 		why = "its response does not name it: check that this is the address of a router"
 	case slices.ContainsFunc(all.Answered, answeredBefore):
-		why = "another router answers at this address: give each its own --advertise-peer-addr"
+		why = sharedAddress
 	default:
 		all.Answered = append(all.Answered, got.Answered[0])
 		return true
