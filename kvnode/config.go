@@ -60,6 +60,8 @@ type Config struct {
 	// MaxClockSkew is how far the clock may differ from the median of the reachable nodes before
 	// this node stops leading: 500 ms.
 	MaxClockSkew time.Duration
+	// FeedRetain is how long changes are kept for watches: 10 min.
+	FeedRetain time.Duration
 	// Labels place the node, such as zone=a.
 	Labels map[string]string
 	TLS    tlsconfig.Files
@@ -91,6 +93,7 @@ func (c Config) withDefaults() Config {
 	c.StopTimeout = cmp.Or(c.StopTimeout, 4*time.Second)
 	c.SnapshotBytesPerSecond = cmp.Or(c.SnapshotBytesPerSecond, snapshot.DefaultBytesPerSecond)
 	c.MaxClockSkew = cmp.Or(c.MaxClockSkew, store.DefaultMaxClockSkew)
+	c.FeedRetain = cmp.Or(c.FeedRetain, store.DefaultFeedRetain)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -121,6 +124,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("--workers is %d: the Raft log has room for the files of %d", c.Workers, segment.MaxWorkers(c.segmentBytes()))
 	case c.MaxClockSkew < 10*time.Millisecond:
 		return fmt.Errorf("--max-clock-skew is %v: it must be at least 10ms", c.MaxClockSkew)
+	case c.FeedRetain < time.Minute: // the token of an idle watch may be 20 s old
+		return fmt.Errorf("--feed-retain is %v: it must be at least 1m", c.FeedRetain)
 	case c.SnapshotBytesPerSecond < 1<<20:
 		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be at least 1 MiB", c.SnapshotBytesPerSecond)
 	}

@@ -150,7 +150,7 @@ func (n *Node) openStore() error {
 		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.checkDataLoss(),
 		Leases: n.local.Leases(), QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
-		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4,
+		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond,
 		Log: n.config.Log, Metrics: n.config.Metrics,
 	})

@@ -108,6 +108,11 @@ type Config struct {
 	// 8 MiB. Records larger than a shard's part come one at a time, so the true
 	// bound is the window plus one record per shard.
 	ScanWindowBytes int
+	// MaxWatches bounds the open watches. By memory, or 10,000; one more is answered BUSY.
+	MaxWatches int
+	// WatchRingBytes bounds the recent changes that are kept for watches that fall behind. By
+	// memory, or 64 MiB.
+	WatchRingBytes int
 	// LeaveDelay is how long a stopping router keeps serving, unlisted and not ready, so that load
 	// balancers notice. Default 0.
 	LeaveDelay time.Duration
@@ -155,6 +160,8 @@ func (c Config) withDefaults() Config {
 	c.MaxScans = cmp.Or(c.MaxScans, 64)
 	c.ScanSendTimeout = cmp.Or(c.ScanSendTimeout, 30*time.Second)
 	c.ScanWindowBytes = cmp.Or(c.ScanWindowBytes, 8<<20)
+	c.MaxWatches = cmp.Or(c.MaxWatches, 10_000)
+	c.WatchRingBytes = cmp.Or(c.WatchRingBytes, 64<<20)
 	c.StopTimeout = cmp.Or(c.StopTimeout, 4*time.Second)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -170,6 +177,7 @@ func (c Config) validate() error {
 		"max-clients": c.MaxClients, "http-max-clients": c.HTTPMaxClients,
 		"max-inflight": c.MaxInflight, "max-inflight-per-stream": c.MaxInflightPerStream,
 		"max-inflight-bytes": int(c.MaxInflightBytes), "max-inflight-per-store": c.MaxInflightPerStore, "max-scans": c.MaxScans, "scan-window-bytes": c.ScanWindowBytes,
+		"max-watches": c.MaxWatches,
 	} {
 		if n < 1 {
 			return fmt.Errorf("--%s is %d: give a positive number", name, n)

@@ -27,6 +27,7 @@
 //	Scan; its page sizes; page tokens             scan.go; merge.go, kvnode/store/pages.go; token.go
 //	how these calls go on across a split          package parts; token_split.go
 //	scans at once; the window of one              config.go and its flag; internal/memory/plans.go
+//	Watch                                         watch.go, package watch
 //	the memory of unread responses                responses.go, gathered.go
 //	how callers are identified and charged        access.go, package guard
 //	what the driver hears of a router; how often  report.go; pd/client/router.go

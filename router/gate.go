@@ -20,7 +20,7 @@ import (
 func (s *server) newGate() *untrusted.Gate {
 	return untrusted.NewGate(untrusted.Config{
 		Trust: trustOf, AdmitUnknown: admitUnknown,
-		MaxCalls: int64(s.config.MaxClients) + s.config.maxUnaryCalls(), // a Go client keeps one stream
+		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.maxUnaryCalls(), // a Go client keeps one stream
 		MaxBytes: s.config.maxReceivingBytes(),
 		OnBusy:   func() { s.dispatcher.CountRejection(dispatch.CauseReceiving) },
 	})

@@ -23,6 +23,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 		KV: httpStore{s}, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(s, registry),
+		Watch: s.watches.Watch,
 	})
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/watch"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -34,6 +35,7 @@ type server struct {
 	gathered   *gatherLimiter
 	scans      chan struct{} // semaphore for running scans
 	stopping   <-chan struct{}
+	watches    *watch.Hub
 }
 
 func (r *Router) newServer(registry *prometheus.Registry) *server {

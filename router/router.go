@@ -115,6 +115,10 @@ func (r *Router) Run(ctx context.Context) error {
 		r.guard.CountKeys(ctx, r.server.countKeys, r.config.Log)
 		return nil
 	})
+	g.Go(func() error {
+		r.server.watches.Run(r.stopping)
+		return nil
+	})
 	if r.config.MaxAccessAge > 0 {
 		g.Go(func() error {
 			r.guard.LimitAge(ctx, r.config.MaxAccessAge, r.config.Log)
@@ -177,6 +181,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 func (r *Router) listen(registry *prometheus.Registry) error {
 	s := r.newServer(registry)
 	r.server = s
+	s.watches = s.newHub(registry)
 	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {
 			return err

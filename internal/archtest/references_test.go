@@ -7,7 +7,7 @@ import (
 
 func TestEveryRuleCitedInACommentIsDocumented(t *testing.T) {
 	var pages []byte
-	for _, name := range []string{"recovery", "split", "levels", "transaction-rules", "split-routing", "placement"} {
+	for _, name := range []string{"recovery", "split", "levels", "transaction-rules", "split-routing", "placement", "watch"} {
 		page, err := os.ReadFile("../../docs/internals/" + name + ".md")
 		if err != nil {
 			t.Fatal(err)

@@ -148,7 +148,7 @@ func (a *applier) apply(runs []job) bool {
 		if runs[i].run.Reconfigured() {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)
 		}
-		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i]}
+		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: runs[i].replica.machine.TakeHistory()}
 	}
 	a.queued.Add(-bytes)
 	a.worker.inbox.post(events...)

@@ -22,6 +22,9 @@ import (
 // DefaultMaxClockSkew is the default of Config.MaxClockSkew.
 const DefaultMaxClockSkew = 500 * time.Millisecond
 
+// DefaultFeedRetain is the default of Config.FeedRetain.
+const DefaultFeedRetain = 10 * time.Minute
+
 // Network sends Raft messages to other stores. It drops messages instead of blocking. The
 // caller keeps the slice.
 type Network interface {
@@ -98,6 +101,10 @@ type Config struct {
 	// MaxInFlightBytes bounds the requests that are not answered yet, and MaxShardBytes those of
 	// one shard. The daemon derives both from --memory; zero means 256 MiB and 64 MiB.
 	MaxInFlightBytes, MaxShardBytes int64
+	// FeedRetain is how long a leader keeps changes for watches, and how long it goes on recording
+	// after the last: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
+	FeedRetain     time.Duration
+	FeedShardBytes int64
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
 	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
@@ -138,6 +145,8 @@ func (c Config) withDefaults() Config {
 	c.SyncEvery = cmp.Or(c.SyncEvery, 200*time.Millisecond)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, 256<<20)
 	c.MaxShardBytes = cmp.Or(c.MaxShardBytes, 64<<20)
+	c.FeedRetain = cmp.Or(c.FeedRetain, DefaultFeedRetain)
+	c.FeedShardBytes = cmp.Or(c.FeedShardBytes, 64<<20)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
 	}

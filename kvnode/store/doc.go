@@ -34,6 +34,7 @@
 //	the number of readers                           config.go, iowait.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/expiry.go (MaxReap)
+//	pages of changes; when they are trimmed         feed.go; feed_trim.go
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe

@@ -35,6 +35,7 @@ type replicaHandle struct {
 	touched      bool
 	unapplied    []job // committed, not yet passed to the applier
 	queueState   queueState
+	feed         replicaFeed
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.

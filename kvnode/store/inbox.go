@@ -18,13 +18,13 @@ import (
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
-//	applier       applied, created, dropped, expiredFound, snapshotInstalled
+//	applier       applied, created, dropped, expiredFound, snapshotInstalled, trimPlanned
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten
 //	state syncer  stateSynced
 //	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, raiseEnded, reaped
+//	proposals     expiryCommitted, raiseEnded, reaped, recordingSet, trimEnded
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 

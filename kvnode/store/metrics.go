@@ -22,6 +22,27 @@ type metrics struct {
 	receivedBytes     prometheus.Counter
 
 	splits splitMetrics
+	feed   feedMetrics
+}
+
+// feedMetrics describe the histories of changes.
+type feedMetrics struct {
+	pages, gone      prometheus.Counter
+	recording, bytes prometheus.Gauge
+}
+
+func newFeedMetrics(r prometheus.Registerer, waiting func() float64) feedMetrics {
+	f := promauto.With(r)
+	named := func(name, help string) prometheus.Opts {
+		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
+	}
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("feed_waiting_pages", "Requests of routers that wait for a shard's next change.")), waiting)
+	return feedMetrics{
+		pages:     f.NewCounter(prometheus.CounterOpts(named("feed_pages_total", "Pages of changes served to routers, empty ones included."))),
+		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
+		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
+		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
+	}
 }
 
 func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics {

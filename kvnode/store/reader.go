@@ -72,6 +72,8 @@ func (p *readers) serve(batch []*Request) {
 			batch[0].read.View.Release()
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
+		case batch[0].page != nil:
+			p.disk.measure(batch[0].readFeedPage)
 		case batch[0].isPage():
 			p.disk.measure(batch[0].scanPage)
 		default:

@@ -30,6 +30,7 @@ type Request struct {
 	// found is the result of a read, held until its lease is checked.
 	found *kvpb.Response
 	at    readTime // of a read
+	page  *pageState
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -51,7 +52,7 @@ func (r *Request) late() bool { return r.deadline > 0 && r.deadline <= r.store.c
 // isRead reports whether the call is served without the log.
 func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
-func (r *Request) isPage() bool { return request.KindOf(r.Call) == request.ScanPage }
+func (r *Request) isPage() bool { return r.page != nil || request.KindOf(r.Call) == request.ScanPage }
 
 // prepare turns the call into what the replica takes.
 func (r *Request) prepare() *kvpb.ErrorDetail {

@@ -26,6 +26,7 @@ func TestReadsContinueDuringRecreationAndSnapshotInstall(t *testing.T) {
 		p.write() // until the logs are cut: no replica will hold less than the panel
 	}
 	victim := c.leader()%3 + 1
+	c.eventually("the victim has the panel", func() bool { return c.report(victim).Applied >= c.report(c.leader()).Applied })
 	reading := p.read(victim)
 	reading.lingerInSwitches()
 	fence := uint64(0)

@@ -74,6 +74,7 @@ type Store struct {
 	stalledTicks atomic.Int64 // for how long the engine has held writes back
 	diskLow      atomic.Bool
 	load         loadCounters
+	waitingPages atomic.Int64 // of watches
 	clusterLevel risingLevel
 	// syncNow wakes the state syncer; departed reports progress to Depart.
 	syncNow, departed signal
@@ -112,6 +113,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
 	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)
 	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}
+	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -299,6 +301,7 @@ func (w *worker) close() {
 		h.machine.Close()
 		h.view.Release()
 	}
+	w.abandonPages()
 	w.logs.close()
 }
 

@@ -37,6 +37,7 @@ type worker struct {
 	logs      logs
 	ticks     uint64
 	liveness  liveness
+	feed      workerFeed
 	applier   *applier
 	logSyncer *logSyncer
 	// departing says that the store is about to stop.
@@ -118,6 +119,7 @@ func (w *worker) tick() {
 	w.requestSnapshots()
 	w.raiseLevels()
 	w.reviewSplits()
+	w.tickFeeds()
 }
 
 // checkTicks is the interval at which a worker checks its files.
@@ -174,6 +176,10 @@ func (w *worker) handleRequests(requests []*Request) {
 		h := w.replicas[r.shard()]
 		if d := w.admit(h, r, now); d != nil {
 			r.refuse(d)
+			continue
+		}
+		if r.isFeedPage() {
+			w.beginPage(h, r, now)
 			continue
 		}
 		r.replica = h
@@ -368,6 +374,11 @@ func (w *worker) confirm(q *shard.Read) {
 		r.refuse(h.ended())
 		return
 	}
+	if r.page != nil {
+		r.page.confirmed = true
+		w.servePage(r)
+		return
+	}
 	r.at = h.readTime(r.at)
 	h.view.Retain()
 	q.View = h.view
@@ -388,6 +399,7 @@ type applied struct {
 	replica *replicaHandle
 	run     shard.Apply
 	state   fsm.State
+	history *fsm.History // nil if it has not changed
 }
 
 func (e *applied) handle(w *worker) {
@@ -403,6 +415,9 @@ func (e *applied) handle(w *worker) {
 	if e.run.Reconfigured() {
 		// Whether a store may leave the shard depends on when this is synced.
 		w.store.syncNow.notify()
+	}
+	if e.history != nil {
+		w.noteHistory(e.replica, e.history)
 	}
 	w.submitBacklog()
 	w.touch(e.replica)

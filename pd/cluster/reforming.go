@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -163,6 +164,9 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	}
 	if f.BaseIndex == 0 {
 		v.startEmpty(f, now)
+	}
+	if v.Level() >= level.Watch {
+		f.LossyGeneration = sh.record.Formation.NewestLoss() // F5
 	}
 	names := map[uint64]uint64{}
 	for _, t := range sealed {

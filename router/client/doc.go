@@ -27,7 +27,7 @@
 // if there is one.
 //
 // The package needs no cgo. It runs three goroutines per router until Close, and one per scan
-// or range deletion.
+// or range deletion. Watches share further connections, a thousand each.
 package client
 
 // For maintainers:
@@ -41,5 +41,6 @@ package client
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
+//	Watch; its connections                          watch.go; watch_connections.go
 //	how many large writes are in flight             largewrites.go
 //	warnings about options                          warnings.go

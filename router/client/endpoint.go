@@ -23,11 +23,14 @@ type endpoint struct {
 	plain  bool // without TLS
 	conn   *grpc.ClientConn
 	stream *callstream.Stream
+
+	watches watchConnections
 }
 
 func newEndpoint(addr string, o Options) (*endpoint, error) {
 	options := append(callstream.DialOptions(o.Credentials), dial.Authorization(o.User, o.Password, o.Token))
-	conn, err := grpc.NewClient("dns:///"+addr, options...)
+	newConn := func() (*grpc.ClientConn, error) { return grpc.NewClient("dns:///"+addr, options...) }
+	conn, err := newConn()
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +46,8 @@ func newEndpoint(addr string, o Options) (*endpoint, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	return &endpoint{addr: addr, plain: o.Credentials.Info().SecurityProtocol == "insecure", conn: conn, stream: stream}, nil
+	plain := o.Credentials.Info().SecurityProtocol == "insecure"
+	return &endpoint{addr: addr, plain: plain, conn: conn, stream: stream, watches: watchConnections{dial: newConn}}, nil
 }
 
 // ping waits for a response from the router, unless waiting cannot help. It does not check
@@ -85,5 +89,6 @@ func check(ctx context.Context, conn *grpc.ClientConn) error {
 
 func (e *endpoint) close() {
 	e.stream.Close()
+	e.watches.close()
 	_ = e.conn.Close() // it fails only if closed already
 }

@@ -43,11 +43,12 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s %s: %s", e.Kind.Word(), kvpb.RowOf(e.Reason).Name(), e.Message)
 }
 
-// Is makes errors.Is work with the three kinds and ErrTemporary.
+// Is makes errors.Is work with the three kinds, ErrTemporary and ErrHistoryGone.
 func (e *Error) Is(target error) bool {
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:
-		return target == ErrRefused || target == ErrTemporary && e.mayPass()
+		return target == ErrRefused || target == ErrTemporary && e.mayPass() ||
+			target == ErrHistoryGone && e.Reason == kvpb.Reason_REASON_HISTORY_GONE
 	case kvpb.Kind_KIND_FAULT:
 		return target == ErrFault
 	default:

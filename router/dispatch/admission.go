@@ -29,6 +29,7 @@ const (
 	CauseUnreadResponses Cause = "answers"
 	CauseConnections     Cause = "connections"
 	CauseReceiving       Cause = "receiving"
+	CauseWatches         Cause = "watches"
 )
 
 // The limits of this package.

@@ -182,6 +182,10 @@ func (d *Dispatcher) release(f *flight) {
 // record releases the admission slot of a finished flight and updates the metrics.
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	d.release(f)
+	if f.feed {
+		d.metrics.recordFeed(f, r)
+		return
+	}
 	if r.GetError() == nil && f.caller.Metered() {
 		f.caller.ChargeResponse(r.SizeVT())
 	}

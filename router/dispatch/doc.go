@@ -33,6 +33,7 @@
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	retries after a split; parts that move         split.go; pinned.go
+//	pages of changes, for watches                  feed.go
 //	a request metric; the slow log                 metrics.go; slow.go
 //	what miructl top learns of a request           load.go
 //	a request's validation, routing key or name    shard/request/kinds.go

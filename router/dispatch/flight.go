@@ -57,6 +57,7 @@ type flight struct {
 	write    bool
 	stale    bool // any replica may answer
 	admitted bool
+	feed     bool  // a page of changes; see StartFeedPage
 	keys     int32 // as load.CountKeys counts them
 
 	attempts       int
@@ -105,6 +106,10 @@ func (f *flight) attempt() {
 	table, detail := f.dispatcher.Routes()
 	if detail != nil {
 		f.fail(detail)
+		return
+	}
+	if f.feed {
+		f.attemptFeed(table)
 		return
 	}
 	route := f.find(table)
@@ -194,7 +199,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.store))
 		return
 	}
-	if !f.stale {
+	if !f.stale && !f.feed { // a deposed leader may answer these
 		f.dispatcher.cache.Confirm(f.route, f.store)
 	}
 	if f.valueOmitted(r) {

@@ -12,6 +12,7 @@
 //	the rights that a kind of request needs         rights.go (rightsByKind)
 //	which writes also need the right to read        rights.go (reveals)
 //	rights for scans; for channels                  span.go; rights.go
+//	the repeated check of a watch                   watch.go
 //	login, logout; credentials or certificate       caller.go
 //	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go

@@ -18,7 +18,7 @@ func (h *handler) authenticated(route route) route {
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
-			refuse(w, d)
+			refuseRequest(w, r, d)
 			return
 		}
 		serve(w, r.WithContext(guard.With(r.Context(), caller)))

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/watch"
 )
 
 // KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
@@ -34,6 +35,8 @@ type KV interface {
 type Config struct {
 	// KV executes the requests. Required.
 	KV KV
+	// Watch is watch.Hub.Watch. Nil: watches are refused.
+	Watch func(context.Context, *kvpb.WatchRequest, watch.Sink) error
 	// Guard identifies callers. Nil: there are no users.
 	Guard *guard.Guard
 	// Connections lists the connections for operators. It may be nil.
@@ -83,6 +86,11 @@ func (c Config) withDefaults() Config {
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, 4<<20)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 12<<20)
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 256<<20)
+	if c.Watch == nil {
+		c.Watch = func(context.Context, *kvpb.WatchRequest, watch.Sink) error {
+			return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server serves no watches")
+		}
+	}
 	if c.Guard == nil {
 		c.Guard = guard.Open()
 	}

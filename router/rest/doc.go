@@ -6,6 +6,7 @@
 //	POST /v1/batch                     many operations in one request (batch.go)
 //	POST /v1/txn                       comparisons and two branches, atomically (txn.go)
 //	GET  /v1/scan                      records in key order, as they come (scan.go)
+//	GET  /v1/watch                     changes, as server-sent events (watch.go)
 //	GET  /v1/openapi.json              all of this for programs (openapi.json)
 //
 // The package reaches the store only through KV. A Server owns its listener and connections;

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/heaptest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/watch"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -28,6 +29,7 @@ func TestEveryRouteIsChargedForItsLargestRequestAndResponse(t *testing.T) {
 		"POST /v1/batch":              {"/v1/batch", `{"operations":` + operations + "}"},
 		"POST /v1/txn":                {"/v1/txn", `{"then":` + operations + "}"},
 		"GET /v1/scan":                {"/v1/scan?prefix=" + key, ""},
+		"GET /v1/watch":               {"/v1/watch?prefix=" + key, ""},
 		"GET /v1/openapi.json":        {"/v1/openapi.json", ""},
 		"GET /{$}":                    {"/", ""},
 		"GET /read/{key}":             {"/read/" + key, ""},
@@ -36,7 +38,7 @@ func TestEveryRouteIsChargedForItsLargestRequestAndResponse(t *testing.T) {
 		"DELETE /delete/{key}":        {"/delete/" + key, ""},
 	}
 	kv := &largestKV{}
-	h, err := newHandler(Config{KV: kv, MaxBodyBytes: 32 << 20})
+	h, err := newHandler(Config{KV: kv, Watch: watchLargest, MaxBodyBytes: 32 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,6 +93,13 @@ func largestRecord(wanted bool) *kvpb.Record {
 		return nil
 	}
 	return &kvpb.Record{Key: []byte("a"), Value: make([]byte, command.MaxValue)}
+}
+
+func watchLargest(_ context.Context, _ *kvpb.WatchRequest, sink watch.Sink) error {
+	charged := (1 + sink.Copies) * command.MaxValue
+	sink.Budget.TryAcquireSparing(charged)
+	change := &kvpb.Change{Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Key: []byte("a"), Value: make([]byte, command.MaxValue)}
+	return sink.Send(&kvpb.WatchResponse{Changes: []*kvpb.Change{change}}, charged)
 }
 
 func largestValue() *kvpb.GetResponse {

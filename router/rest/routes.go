@@ -72,6 +72,7 @@ func (h *handler) routes() []route {
 		{"POST", "/v1/batch", h.batch},
 		{"POST", "/v1/txn", h.txn},
 		{"GET", "/v1/scan", h.scan},
+		{"GET", watchPath, h.watch},
 		{"GET", "/v1/openapi.json", serveDocument},
 	}
 }
@@ -85,14 +86,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum: close some, or ask another router", h.config.MaxClients)
 		d.RetryAfterMs = 1000
-		refuse(w, d)
+		refuseRequest(w, r, d)
 		return
 	}
 	if r.ProtoMajor > 1 {
 		if !h.multiplexed.TryAcquire(1) {
 			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP/2 requests in flight, its maximum: send less at once", h.multiplexed.Max)
 			d.RetryAfterMs = 100
-			refuse(w, d)
+			refuseRequest(w, r, d)
 			return
 		}
 		defer h.multiplexed.Release(1)

@@ -71,6 +71,12 @@ func (s *Store) Kill() {
 // Serve answers each message with one message, without those answers that the
 // script keeps back.
 func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
+	var sending sync.Mutex
+	send := func(answers *kvpb.Responses) error {
+		sending.Lock()
+		defer sending.Unlock()
+		return stream.Send(answers)
+	}
 	for {
 		message, err := stream.Recv()
 		if err != nil {
@@ -79,6 +85,10 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 		s.cluster.messages.Add(1)
 		answers := &kvpb.Responses{}
 		for _, r := range message.Requests {
+			if r.GetFeedPage() != nil {
+				go s.servePage(stream.Context(), r, send)
+				continue
+			}
 			if answer := s.cluster.answer(s.ID, r); answer != nil {
 				answer.Id = r.Id
 				answers.Responses = append(answers.Responses, answer)
@@ -87,7 +97,7 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 		if len(answers.Responses) == 0 {
 			continue
 		}
-		if err := stream.Send(answers); err != nil {
+		if err := send(answers); err != nil {
 			return err
 		}
 	}

@@ -56,6 +56,10 @@ const (
 	Mark
 	// EndShard ends a shard, whose children begin with its state (S12). It is rejected like Mark.
 	EndShard
+	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). It has no key.
+	FeedSet
+	// FeedTrim deletes the oldest records of the history, those below Number (F4).
+	FeedTrim
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -86,6 +90,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Read:           {level: level.Transactions},
 	Mark:           {level: level.Split, operands: planAndValue},
 	EndShard:       {level: level.Split, operands: planAndValue},
+	FeedSet:        {level: level.Watch, operands: signedNumber},
+	FeedTrim:       {level: level.Watch, operands: signedNumber},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.

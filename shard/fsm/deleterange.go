@@ -28,7 +28,7 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 		if !found[i].record.Expired(m.state.Time) {
 			out.Deleted++
 		}
-		m.remove(found[i].key, &found[i].record)
+		m.remove(found[i].key, &found[i].record, cause{kind: c.Kind})
 	}
 	return out, nil
 }

@@ -52,6 +52,7 @@ type Machine struct {
 	overlay       overlay
 	expiry        expiries
 	sessions      sessions
+	feed          feed
 	evaluator     effect.Evaluator // on records; it counts the bytes that the current entry writes
 	savepoint     savepoint
 	bytesReturned int    // of previous values in the current entry's outcomes
@@ -103,8 +104,12 @@ func (m *Machine) Apply(run *Run) error {
 		if len(bound) > 0 && bound[0].Index == e.Index {
 			proposals, bound = bound[0].Proposals, bound[1:]
 		}
+		written := len(m.overlay.written)
 		if err := m.applyEntry(e, run, proposals); err != nil {
 			return fmt.Errorf("shard %v, entry %d of term %d: %w", m.shard, e.Index, e.Term, err)
+		}
+		if m.feed.Recording {
+			m.record(m.overlay.written[written:])
 		}
 		m.state.Applied = raftlog.Position{Index: e.Index, Term: e.Term}
 		if run.Flusher != nil && m.overlay.bytes >= MaxEffects {
@@ -124,6 +129,9 @@ func (m *Machine) Flush(b engine.Batch) error {
 	b.Put(m.view.Space(), keys.State, m.state.encode())
 	m.flushExpiryCount(b)
 	m.flushSessions(b)
+	if m.feed.tailChanged || m.feed.boundsChanged {
+		m.flushFeed(b)
+	}
 	if !m.changed {
 		return nil
 	}
@@ -149,6 +157,9 @@ func (m *Machine) load() error {
 		return err
 	}
 	if err := m.loadSessions(); err != nil {
+		return err
+	}
+	if err := m.loadFeed(); err != nil {
 		return err
 	}
 	m.loaded = true
@@ -252,6 +263,11 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	case command.RaiseLevel:
 		m.state.Level = max(m.state.Level, c.Level())
 		out.Applied = true
+	case command.FeedSet:
+		m.setRecording(c.Number == 1)
+		out.Applied = true
+	case command.FeedTrim:
+		out.Applied, err = true, m.trim(uint64(c.Number))
 	case command.DeleteRange:
 		out, err = m.deleteRange(c)
 	default:

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/miruvor/miruvor/shard/keys"
+import (
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+)
 
 // overlay holds the writes of the current batch. Most batches are never read, so the index is
 // built on the first lookup.
@@ -20,11 +23,20 @@ type write struct {
 	key     []byte // in the entry
 	record  keys.Record
 	deleted bool
+	cause   cause
+	// droppedBytes is the length of the value, once it is replaced.
+	droppedBytes uint32
 	// former is the expiry of the overwritten record, 0 if none.
 	former uint64
 	// before is the 1-based position of the write that this one replaces.
 	before   int
 	replaced bool
+}
+
+// cause is what the history records of a write's command.
+type cause struct {
+	kind        command.Kind
+	expiryGiven bool
 }
 
 // add appends a write.
@@ -64,6 +76,7 @@ func (o *overlay) replace(at int) {
 	}
 	w.former = former.former
 	o.bytes -= len(former.record.Value)
+	former.droppedBytes += uint32(len(former.record.Value))
 	former.replaced, former.record.Value = true, nil
 }
 

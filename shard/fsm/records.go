@@ -30,10 +30,11 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 func (s records) AllowsBlindWrites() bool { return s.m.expiry.indexed == 0 }
 
 func (s records) Write(c effect.Change) (uint64, error) {
+	by := cause{kind: c.Kind, expiryGiven: c.Expiry.Timed()}
 	if c.Deleted {
-		s.m.remove(c.Key, c.Replaced)
+		s.m.remove(c.Key, c.Replaced, by)
 	} else {
-		s.m.put(c.Key, c.Record, c.Replaced)
+		s.m.put(c.Key, c.Record, c.Replaced, by)
 	}
 	return s.Version(), nil
 }
@@ -57,15 +58,15 @@ func (s records) Rollback() error {
 	return nil
 }
 
-func (m *Machine) put(key []byte, r keys.Record, stored *keys.Record) {
+func (m *Machine) put(key []byte, r keys.Record, stored *keys.Record, by cause) {
 	m.state.Sequence++
 	r.Version = m.state.Version()
-	m.stage(write{key: key, record: r}, stored)
+	m.stage(write{key: key, record: r, cause: by}, stored)
 }
 
-func (m *Machine) remove(key []byte, stored *keys.Record) {
+func (m *Machine) remove(key []byte, stored *keys.Record, by cause) {
 	m.state.Sequence++
-	m.stage(write{key: key, deleted: true}, stored)
+	m.stage(write{key: key, deleted: true, cause: by}, stored)
 }
 
 func (m *Machine) stage(w write, stored *keys.Record) {

@@ -40,6 +40,7 @@ type Store struct {
 	seen     map[attempt]bool
 	batches  map[attempt]storedBatch
 	replayed int
+	history  fsm.History
 }
 
 // attempt is the same for all attempts at one write.
@@ -62,6 +63,9 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	defer s.mu.Unlock()
 	if page := r.GetScanPage(); page != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: s.scanPage(page)}}
+	}
+	if page := r.GetFeedPage(); page != nil {
+		return s.feedPage(page, r.GetTarget().GetEpoch().GetGeneration())
 	}
 	response := s.do(r)
 	if got := response.GetGet(); r.LongestValue > 0 && got.GetLength() > uint64(r.LongestValue) {

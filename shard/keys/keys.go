@@ -3,6 +3,7 @@
 //
 // The space holds replicated state only:
 //
+//	'c' + number              changes, for watches (feed.go)
 //	'd' + user key            a record, in raw key order
 //	'm' + name                the state machine's metadata
 //	's' + index               the outcomes of an entry's session writes
@@ -22,6 +23,7 @@ type Prefix byte
 
 // The prefixes of a space. No other package defines one.
 const (
+	History Prefix = 'c'
 	Data    Prefix = 'd'
 	Meta    Prefix = 'm'
 	Session Prefix = 's'
@@ -44,6 +46,8 @@ var (
 	// ExpiryCount holds the number of keys under Expiry (u64). It is absent at zero, so that
 	// the contents of a space do not depend on batch boundaries.
 	ExpiryCount = []byte{byte(Meta), 'x'}
+	// HistoryBounds says whether changes are recorded, and which are stored under History.
+	HistoryBounds = []byte{byte(Meta), 'h'}
 )
 
 // AppendData appends the engine key of a user key to b.

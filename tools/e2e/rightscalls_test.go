@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -122,6 +123,11 @@ func (c *connections) grpcCalls() (calls []guardedCall) {
 		return errorOf(kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: [][]byte{first, k}}))
 	})
 	add("Scan", "r", func(k []byte) error { return firstMessage(kv.Scan(ctx, &kvpb.ScanRequest{Prefix: k})) })
+	add("Watch", "r", func(k []byte) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		return firstMessage(kv.Watch(ctx, &kvpb.WatchRequest{Prefix: k}))
+	})
 	add("DeleteRange", "a", func(k []byte) error { return firstMessage(kv.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: k})) })
 	add("Txn", "rw", func(k []byte) error {
 		return errorOf(kv.Txn(ctx, &kvpb.TxnRequest{

@@ -21,6 +21,8 @@ func divide(total memory.Size, c *router.Config) memory.Plan {
 	plan := r.Divide(total)
 	c.MaxInflightBytes, c.MaxHeldBytes = int64(r.Requests), int64(r.Responses)
 	c.RedisMaxHeldBytes, c.HTTPMaxBodyBytes, c.ScanWindowBytes = int64(r.Redis), int64(r.HTTP), int(r.ScanWindow)
+	c.WatchRingBytes = int(r.WatchRing)
+	c.MaxWatches = cmp.Or(c.MaxWatches, memory.RouterWatches(total))
 	for _, limit := range []*int{&c.MaxClients, &c.RedisMaxClients, &c.HTTPMaxClients} {
 		*limit = cmp.Or(*limit, memory.RouterClients(total))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -31,6 +32,8 @@ type env struct {
 	credentials func() (access.Credentials, error)
 	// found is set once the placement drivers are discovered.
 	found bool
+	// warnings, if not nil, is told of the outages that a client of the routers outlasts.
+	warnings io.Writer
 }
 
 func (e *env) addFlags(flags *pflag.FlagSet) {

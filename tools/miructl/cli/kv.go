@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 
 func newKV(e *env) *cobra.Command {
 	return group("kv", "Read and write keys",
-		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVLoad(e), newKVVerify(e))
+		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVWatch(e), newKVLoad(e), newKVVerify(e))
 }
 
 // recordView is a record whose key and value are in the text form of kvtext:
@@ -150,7 +151,11 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 	if err != nil {
 		return err
 	}
-	kv, err := client.Open(ctx, strings.Join(routers, ","), client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret})
+	options := client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret}
+	if e.warnings != nil {
+		options.Log = slog.New(slog.NewTextHandler(e.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
+	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
 	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED {
 		return err
 	}

@@ -13,6 +13,7 @@
 //	one around a split a func(*World), listed in splitScenarios (split.go)
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
+//	a check of watches feed.go
 //	an invariant       checker.go, responses.go or membership.go, with a patch in ../mutants
 //
 // Two runs of a seed must be identical: draw from World.rng, schedule with World.after,

@@ -130,6 +130,7 @@ func (n *node) open() error {
 		return err
 	}
 	n.local, n.files = local, files
+	feedRetain, feedBytes := w.feedLimits()
 	n.store, err = store.Open(store.Config{
 		Cluster: clusterID, Store: n.id, Boot: boot, Local: local, Engine: e, Network: sender{n},
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
@@ -137,7 +138,8 @@ func (n *node) open() error {
 		Permit:    func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
 		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(),
 		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel,
-		Raft: shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
+		Raft:       shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
+		FeedRetain: feedRetain, FeedShardBytes: feedBytes,
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
 		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.quiesceAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	})

@@ -47,7 +47,7 @@ func Run(seed uint64, o Options) Result {
 	}
 	defer os.RemoveAll(dir)
 	w := newWorld(seed, filepath.Clean(dir), o.Trace)
-	scenario := w.scenario()
+	scenario := w.withConsumers(w.scenario())
 	w.runEvent(func() { w.runPhases(scenario) })
 	r := w.result(scenario.name)
 	if w.failure == "" && o.PorcupineTimeout > 0 {
@@ -143,6 +143,7 @@ func (w *World) healAndCheck() {
 	if !w.until(availableTimeout, w.shardsAtLevel) {
 		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, availableTimeout)
 	}
+	w.checkConsumers()
 	w.checker.checkUnclaimed()
 }
 

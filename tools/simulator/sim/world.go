@@ -21,6 +21,7 @@ type World struct {
 	nodes         []*node // store n at n-1
 	network       *network
 	clients       []*client
+	consumers     []*consumer
 	clientsPaused bool // the clients pause
 	pd            *pd
 	checker       *Checker

@@ -1,0 +1,174 @@
+package store
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// A leader bounds its shard's history, and stops the recording when no page was asked for during
+// FeedRetain (F3, F4). Both are commands of its own: they wake a quiesced group, and are proposed
+// although the disk is almost full.
+
+const (
+	// feedTicks is the interval at which a worker checks the histories: a second.
+	feedTicks = 20
+	// maxStoreFeedBytes bounds the histories of all shards that a store leads.
+	maxStoreFeedBytes = 1 << 30
+	// trimSlack makes trims rare: a history exceeds its age by this fraction before one, and is
+	// below its size by as much after one.
+	trimSlack = 16
+)
+
+// tickFeeds runs at each tick.
+func (w *worker) tickFeeds() {
+	w.checkWaitingPages()
+	if w.ticks%feedTicks != 0 {
+		return
+	}
+	w.measureFeeds()
+	c := &w.store.config
+	now := c.Raft.Elapsed()
+	for _, h := range w.byShard {
+		f := &h.feed
+		if !h.raft.Leads() || f.askedMs == 0 {
+			f.askedMs = now
+		}
+		if !h.raft.Leads() || f.history == nil || w.departing {
+			continue
+		}
+		if f.history.Recording && now-f.askedMs >= uint64(c.FeedRetain.Milliseconds()) {
+			w.setRecording(h, false)
+		}
+		w.trimFeed(h)
+	}
+}
+
+// measureFeeds divides the worker's part of maxStoreFeedBytes, and updates the metrics.
+func (w *worker) measureFeeds() {
+	var led, recording, bytes uint64
+	for _, h := range w.byShard {
+		history := h.feed.history
+		if history == nil {
+			continue
+		}
+		bytes += history.Bytes()
+		if history.Recording {
+			recording++
+		}
+		if history.Recording && h.raft.Leads() {
+			led++
+		}
+	}
+	f, m := &w.feed, &w.store.metrics.feed
+	f.shardBytes = min(uint64(w.store.config.FeedShardBytes), maxStoreFeedBytes/uint64(len(w.store.workers))/cmp.Or(led, 1))
+	m.recording.Add(float64(recording) - f.recording)
+	m.bytes.Add(float64(bytes) - f.bytes)
+	f.recording, f.bytes = float64(recording), float64(bytes)
+}
+
+// setRecording proposes FeedSet. Pages wait until it has ended.
+func (w *worker) setRecording(h *replicaHandle, on bool) {
+	if h.feed.switching {
+		return
+	}
+	c := command.Command{Kind: command.FeedSet}
+	if on {
+		c.Number = 1
+	}
+	h.feed.switching = true
+	h.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) { w.inbox.post(recordingSet{h, p.Failure != nil}) }})
+	w.touch(h)
+}
+
+// recordingSet reports that a FeedSet was applied or has failed.
+type recordingSet struct {
+	replica *replicaHandle
+	failed  bool
+}
+
+func (e recordingSet) handle(w *worker) {
+	h := e.replica
+	h.feed.switching = false
+	if !e.failed {
+		w.servePages(h)
+		return
+	}
+	// A leader refuses proposals during a transfer, so trying again at once could spin.
+	for _, r := range w.takePages(h) {
+		r.refuse(cmp.Or(w.checkServesPages(h), busy(h.shard, 10, "shard %v is changing its leader", h.shard)))
+	}
+}
+
+// trimFeed has the applier plan a trim, if one may be due.
+func (w *worker) trimFeed(h *replicaHandle) {
+	f, now := &h.feed, h.raft.Now()
+	history := f.history
+	if f.trimming || history == nil || history.TrimLimit() == history.First || w.store.stalledTicks.Load() > 0 {
+		return
+	}
+	if history.Recording && now < f.trimDueMs && history.Bytes() <= w.feed.shardBytes {
+		return
+	}
+	retainMs := uint64(w.store.config.FeedRetain.Milliseconds())
+	f.trimming = true
+	w.queueJob(job{replica: h, task: planTrim{h, now - min(now, retainMs), w.feed.shardBytes - w.feed.shardBytes/trimSlack}})
+}
+
+// planTrim searches the history.
+type planTrim struct {
+	replica             *replicaHandle
+	beforeMs, keepBytes uint64
+}
+
+func (j planTrim) execute(a *applier) bool {
+	plan, err := j.replica.machine.PlanTrim(j.beforeMs, j.keepBytes)
+	if err != nil {
+		a.store.fault("read the history of changes", err)
+		return false
+	}
+	a.worker.inbox.post(trimPlanned{j.replica, plan})
+	return true
+}
+
+type trimPlanned struct {
+	replica *replicaHandle
+	plan    fsm.Trim
+}
+
+func (e trimPlanned) handle(w *worker) {
+	h := e.replica
+	if e.plan.Below == 0 || w.replicas[h.shard] != h {
+		retainMs := uint64(w.store.config.FeedRetain.Milliseconds())
+		h.feed.trimming = false
+		h.feed.trimDueMs = e.plan.OldestMs + retainMs + retainMs/trimSlack
+		return
+	}
+	h.raft.Propose(&fsm.Proposal{
+		Command: command.Command{Kind: command.FeedTrim, Number: int64(e.plan.Below)},
+		Done:    func(p *fsm.Proposal) { w.inbox.post(trimEnded{h, e.plan, p.Failure != nil}) },
+	})
+	w.touch(h)
+}
+
+// trimEnded reports that a FeedTrim was applied or has failed.
+type trimEnded struct {
+	replica *replicaHandle
+	plan    fsm.Trim
+	failed  bool
+}
+
+// handle goes on at once if the trim has not reached a record that stays: a shard may record
+// more in a second than one command deletes.
+func (e trimEnded) handle(w *worker) {
+	h := e.replica
+	if e.failed || w.replicas[h.shard] != h {
+		h.feed.trimming = false
+		return
+	}
+	trimPlanned{h, fsm.Trim{OldestMs: e.plan.OldestMs}}.handle(w)
+	if e.plan.OldestMs == 0 && h.raft.Leads() {
+		w.trimFeed(h)
+	}
+}

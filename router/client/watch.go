@@ -1,0 +1,264 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Watch selects the keys of [Client.Watch] by at most one of Key, Prefix, and Start with End. The
+// zero value selects all keys.
+type Watch struct {
+	Key, Prefix []byte
+	// Start is inclusive and End exclusive; empty means unbounded.
+	Start, End []byte
+	// WithState yields the present records first, between [EventReset] and [EventReady]. It does so
+	// again whenever the watch cannot resume, instead of failing with [ErrHistoryGone].
+	WithState bool
+	// ResumeToken continues an earlier watch of the same keys, after the event that had it.
+	ResumeToken []byte
+	// KeysOnly leaves the values out.
+	KeysOnly bool
+}
+
+// EventKind says what an [Event] reports.
+type EventKind int
+
+const (
+	// EventPut has the key's new record. If Record.ValueOmitted is set, a later event of the key follows.
+	EventPut EventKind = iota + 1
+	// EventDelete and EventExpire have the key and the version of its removal.
+	EventDelete
+	EventExpire
+	// EventReset begins the state: forget all records of the watched keys.
+	EventReset
+	// EventReady says that the watch is established, and the state complete. No write after it is missed.
+	EventReady
+	// EventProgress has nothing but a newer ResumeToken.
+	EventProgress
+)
+
+// String is the kind's name in lower case, such as "put".
+func (k EventKind) String() string {
+	if k < EventPut || k > EventProgress {
+		return "unknown"
+	}
+	return [...]string{"put", "delete", "expire", "reset", "ready", "progress"}[k-EventPut]
+}
+
+// Event is a change of a key, or a step of the watch itself.
+type Event struct {
+	Kind EventKind
+	Record
+	// ResumeToken, if not nil, resumes exactly after this event. One comes within a second of a change.
+	ResumeToken []byte
+}
+
+// ErrHistoryGone matches the error of a watch that cannot go on without a gap. Watch again without
+// the token, and with the state.
+var ErrHistoryGone = errors.New("history gone")
+
+// Watch yields every change of the selected keys once, each key's in the order of its versions,
+// until ctx ends or the loop is left. The cluster must be at feature level 5 or higher.
+//
+// Once a router has answered, the watch outlasts failures of routers and stores: it reconnects for
+// as long as it takes, and tells Options.Log. An error ends the iteration. It is that of ctx, a
+// refusal such as PERMISSION_DENIED, or [ErrHistoryGone].
+func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		s := &watcher{client: c, yield: yield, since: time.Now(), request: &kvpb.WatchRequest{
+			Key: w.Key, Prefix: w.Prefix, Start: w.Start, End: w.End, WithState: w.WithState, ResumeToken: w.ResumeToken, KeysOnly: w.KeysOnly,
+		}}
+		for {
+			err := s.run(ctx)
+			if err == nil {
+				return
+			}
+			if failed := explainWatch(ctx, err); !s.prepareRetry(ctx, failed) {
+				yield(Event{}, failed)
+				return
+			}
+		}
+	}
+}
+
+// watcher is the state of a Watch.
+type watcher struct {
+	client  *Client
+	yield   func(Event, error) bool
+	request *kvpb.WatchRequest
+	router  *endpoint // of the last attempt
+	since   time.Time // of the call
+
+	established bool // a router has answered
+	ready       bool // EventReady was yielded, after the last EventReset
+	attempts    int  // since the last message
+
+	// A new stream repeats the changes after the token. recent has the newest version of each key
+	// that this stream has sent since, and repeats those that earlier streams have yielded beyond it.
+	recent, repeats map[string]uint64
+}
+
+// run reads from one router until an error, or until yield returns false.
+func (s *watcher) run(ctx context.Context) error {
+	s.router = s.client.pick(s.router)
+	conn, release, err := s.router.watches.acquire()
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := kvpb.NewKVClient(conn).Watch(ctx, s.request)
+	if err != nil {
+		return err
+	}
+	for {
+		m, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		s.established, s.attempts = true, 0
+		if !s.deliver(m) {
+			return nil
+		}
+	}
+}
+
+// deliver yields the events of a message, and reports whether to go on.
+func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
+	if m.StateBegins {
+		s.ready, s.recent, s.repeats = false, nil, nil
+		if !s.yield(Event{Kind: EventReset}, nil) {
+			return false
+		}
+	}
+	hasToken := len(m.ResumeToken) > 0
+	var last Event // held back, so that it can have the token
+	for _, c := range m.Changes {
+		if s.isRepeat(c, hasToken) {
+			continue
+		}
+		if last.Kind != 0 && !s.yield(last, nil) {
+			return false
+		}
+		last = eventOf(c)
+	}
+	if !hasToken {
+		return last.Kind == 0 || s.yield(last, nil)
+	}
+	s.request.ResumeToken = m.ResumeToken
+	clear(s.recent)
+	if !s.ready {
+		if last.Kind != 0 && !s.yield(last, nil) {
+			return false
+		}
+		s.ready = true
+		last = Event{Kind: EventReady}
+	}
+	if len(s.repeats) > 0 { // the token lies before events that were yielded
+		return last.Kind == 0 || s.yield(last, nil)
+	}
+	if last.Kind == 0 {
+		last.Kind = EventProgress
+	}
+	last.ResumeToken = bytes.Clone(m.ResumeToken)
+	return s.yield(last, nil)
+}
+
+// isRepeat reports whether an earlier stream has yielded the change, and remembers it for a later one.
+func (s *watcher) isRepeat(c *kvpb.Change, hasToken bool) bool {
+	if !hasToken && len(s.request.ResumeToken) > 0 {
+		if s.recent == nil {
+			s.recent = map[string]uint64{}
+		}
+		s.recent[string(c.Key)] = c.Version
+	}
+	yielded, ok := s.repeats[string(c.Key)]
+	if ok && c.Version >= yielded {
+		delete(s.repeats, string(c.Key))
+	}
+	return ok && c.Version <= yielded
+}
+
+func eventOf(c *kvpb.Change) Event {
+	e := Event{Kind: EventPut, Record: Record{Key: c.Key, Value: c.Value, Version: c.Version, Expiry: timeOf(c.ExpiryMs), ValueOmitted: c.ValueOmitted}}
+	switch c.Kind {
+	case kvpb.ChangeKind_CHANGE_KIND_DELETE:
+		e.Kind = EventDelete
+	case kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
+		e.Kind = EventExpire
+	case kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ChangeKind_CHANGE_KIND_UNSPECIFIED:
+	}
+	return e
+}
+
+// watchPauseFactor stretches the backoff to a second at most: thousands of watches fail together.
+const watchPauseFactor = 10
+
+// prepareRetry waits before the next stream. It returns false if the error is final.
+func (s *watcher) prepareRetry(ctx context.Context, failed *Error) bool {
+	switch {
+	case ctx.Err() != nil:
+		return false
+	case errors.Is(failed, ErrHistoryGone) && s.request.WithState:
+		s.request.ResumeToken = nil
+	case !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_CONNECTION_LOST:
+		return false
+	case !s.established && time.Since(s.since) > s.client.options.Timeout:
+		return false
+	}
+	if s.attempts == 0 && s.established {
+		s.client.options.Log.Warn("a watch was interrupted, and reconnects", "router", s.router.addr, "cause", failed)
+	}
+	for key, version := range s.repeats {
+		s.recent = withNewest(s.recent, key, version)
+	}
+	s.recent, s.repeats = nil, s.recent
+	wait := pauseAfter(s.attempts) * watchPauseFactor
+	s.attempts++
+	if !sleep(ctx, wait, time.Now().Add(time.Hour)) {
+		*failed = *explain(ctx, ctx.Err())
+		return false
+	}
+	return true
+}
+
+func withNewest(versions map[string]uint64, key string, version uint64) map[string]uint64 {
+	if versions == nil {
+		versions = map[string]uint64{}
+	}
+	versions[key] = max(versions[key], version)
+	return versions
+}
+
+// explainWatch is explain for a stream that has no end of its own, so that any end is a lost
+// connection. Proxies end streams with all sorts of codes.
+func explainWatch(ctx context.Context, err error) *Error {
+	switch code := status.Code(err); {
+	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
+		return explain(ctx, err)
+	case errors.Is(err, callstream.ErrClosed):
+		return failure(err, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
+	case code == codes.DeadlineExceeded && hasPassed(ctx):
+		return failure(context.DeadlineExceeded, kvpb.Reason_REASON_DEADLINE, "the context ended during the call")
+	case code == codes.Unimplemented:
+		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
+	case code == codes.Unauthenticated, code == codes.PermissionDenied:
+		return explain(ctx, err)
+	}
+	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
+}
+
+func hasPassed(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) <= 0
+}

@@ -1,0 +1,56 @@
+package dispatch
+
+import (
+	"context"
+	"sort"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// StartFeedPage asks for a page of changes from the shard that has the request's range of hashes.
+// It fails with EPOCH_STALE if that range lies in several shards.
+//
+// Such a page may wait at its store for as long as no key changes. So it takes no admission slot,
+// and is neither timed nor logged as slow. The caller bounds how many it has in flight.
+func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageRequest, deadline time.Time, respond func(*kvpb.Response)) {
+	req := &kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: page}}
+	f := &flight{
+		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
+		name: request.Name(req), caller: guard.From(ctx), began: time.Now(), feed: true,
+	}
+	if denied := f.caller.Authorize(f.name, req); denied != nil {
+		f.fail(denied)
+		return
+	}
+	f.attempt()
+}
+
+// attemptFeed is attempt for a page of changes.
+func (f *flight) attemptFeed(table *routes.Table) {
+	hashes, all := f.req.GetFeedPage().GetRange(), table.Routes()
+	route := all[sort.Search(len(all), func(i int) bool { return all[i].Range.Last >= partition.Hash(hashes.GetFirst()) })]
+	if !route.Range.Contains(partition.Hash(hashes.GetLast())) {
+		f.fail(kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "the hashes of a watch now lie in several shards"))
+		return
+	}
+	f.chooseStore(route)
+	if f.store == 0 {
+		f.retryLater(kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "shard %d has not been formed yet", route.Shard), retryOther, 0)
+		return
+	}
+	f.send(table)
+}
+
+// recordFeed counts a page of changes.
+func (m *metrics) recordFeed(f *flight, r *kvpb.Response) {
+	if d := r.GetError(); d != nil {
+		m.requests.WithLabelValues(f.name, reasonName(d.Reason)).Inc()
+		return
+	}
+	m.calls[f.name].ok.Inc()
+}

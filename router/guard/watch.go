@@ -1,0 +1,33 @@
+package guard
+
+import (
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Reading is a caller's lasting read of a span, such as a watch. It is not safe for concurrent use.
+type Reading struct {
+	caller  *Caller
+	action  string
+	span    Span
+	allowed *view // under which it was last authorized
+}
+
+// Reading returns the check for a lasting read.
+func (c *Caller) Reading(action string, s Span) Reading {
+	return Reading{caller: c, action: action, span: s}
+}
+
+// Authorize is AuthorizeSpan for the right to read. It costs a comparison while neither the policy
+// nor the validity of the credentials has changed.
+func (r *Reading) Authorize() *kvpb.ErrorDetail {
+	k := r.caller.begin(r.action)
+	if k.view == r.allowed {
+		return nil
+	}
+	if d := k.span(access.Read, r.span); d != nil {
+		return d
+	}
+	r.allowed = k.view
+	return nil
+}

@@ -1,0 +1,53 @@
+package router
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/watch"
+)
+
+// maxWatchTimeout is how long a shard may be unavailable before its watches end, so that their
+// clients learn of it and try another router.
+const maxWatchTimeout = 5 * time.Second
+
+func (s *server) newHub(registry *prometheus.Registry) *watch.Hub {
+	return watch.NewHub(watch.Config{
+		Dispatcher: s.dispatcher, Guard: s.guard, Metrics: registry,
+		MaxWatches: s.config.MaxWatches, RingBytes: s.config.WatchRingBytes, Timeout: min(s.config.DefaultTimeout, maxWatchTimeout),
+		Scan: func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+			return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
+		},
+	})
+}
+
+// Watch sends changes until the client ends the call. A client that does not read falls behind,
+// and later catches up or gets HISTORY_GONE.
+func (s *server) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[kvpb.WatchResponse]) error {
+	inState := false
+	return s.watches.Watch(stream.Context(), r, watch.Sink{Budget: s.responses.budget, Send: func(m *kvpb.WatchResponse, charged int) error {
+		inState = (inState || m.StateBegins) && !m.StateComplete
+		if inState {
+			return s.sendState(stream, m, charged)
+		}
+		return stream.SendMsg(vtcodec.Charge(m, s.responses.budget, charged))
+	}})
+}
+
+// sendState sends with the timeout of a scan, because the watch holds the slot of one.
+func (s *server) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
+	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
+	taken := make(chan error, 1)
+	go func() { taken <- stream.SendMsg(vtcodec.Charge(own, s.responses.budget, charged)) }()
+	select {
+	case err := <-taken:
+		return err
+	case <-time.After(s.config.ScanSendTimeout):
+		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "watch canceled because the client read none of the state for %v: watch again", s.config.ScanSendTimeout)
+	}
+}

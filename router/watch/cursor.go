@@ -1,0 +1,230 @@
+package watch
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// cursor follows the changes of one shard's hashes for all watches of the router. It has one page
+// in flight, and passes each to the live parts of the matching watches.
+//
+// Invariant: position is stored after the changes up to it are queued, and both happen under mu.
+// So a part that joins under mu misses nothing, and a live part is at least at position.
+type cursor struct {
+	hub      *Hub
+	hashes   partition.Range
+	ctx      context.Context // ends when it is retired
+	cancel   context.CancelFunc
+	users    atomic.Int64             // the parts that are bound to it
+	position atomic.Pointer[position] // nil before the first page
+
+	mu          sync.Mutex
+	ring        ring
+	backfilling bool
+	// waiters are woken by the first position, and by the end of a backfill.
+	waiters map[*watch]struct{}
+
+	// Owned by run.
+	matches     []*watch
+	round       uint64 // of the hub's tokens
+	passedBytes int64  // in that round
+}
+
+const (
+	// lingerTime is how long a cursor outlives its last watch. Watches that reconnect find its ring.
+	lingerTime = 30 * time.Second
+	// pageWait is how long a page waits at its store. Asking again this often notices new routes and
+	// unresponsive stores, and costs an idle shard one message.
+	pageWait = 2 * time.Second
+)
+
+func newCursor(h *Hub, hashes partition.Range) *cursor {
+	c := &cursor{hub: h, hashes: hashes, waiters: map[*watch]struct{}{}}
+	c.ctx, c.cancel = context.WithCancel(h.running)
+	return c
+}
+
+func (c *cursor) release() { c.users.Add(-1) }
+
+func (c *cursor) retired() bool { return c.ctx.Err() != nil }
+
+func (c *cursor) run() {
+	var after *kvpb.FeedPosition
+	var hint uint64
+	for used := time.Now(); !c.retired(); {
+		if c.users.Load() > 0 {
+			used = time.Now()
+		} else if time.Since(used) > lingerTime && c.hub.unlist(c, false) {
+			c.cancel()
+			return
+		}
+		got, d := c.hub.fetch(c.ctx, c.hashes, &kvpb.FeedPageRequest{After: after, Hint: hint, WaitMs: uint32(pageWait.Milliseconds())})
+		if d == nil {
+			d = c.publish(after, got)
+		}
+		if d != nil {
+			c.handleFailure(d)
+			continue
+		}
+		after, hint = got.Reached, got.Hint
+	}
+}
+
+// publish queues the changes of a page for their watches.
+func (c *cursor) publish(after *kvpb.FeedPosition, got *kvpb.FeedPageResponse) *kvpb.ErrorDetail {
+	p := page{after: positionOf(after), reached: positionOf(got.Reached), changes: got.Changes}
+	if after != nil && p.reached == p.after {
+		return nil
+	}
+	share := c.hub.ringShare()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := c.distribute(&p); d != nil {
+		return d
+	}
+	c.position.Store(&p.reached)
+	if after == nil {
+		c.wakeWaiters()
+		return nil
+	}
+	c.ring.live.add(p, share, math.MaxInt)
+	c.countPassed(len(p.changes))
+	return nil
+}
+
+func (c *cursor) distribute(p *page) *kvpb.ErrorDetail {
+	x := c.hub.index
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	var change keys.Change
+	for rest := (keys.Page{Bytes: p.changes}); len(rest.Bytes) > 0; {
+		if err := rest.Next(&change); err != nil {
+			return malformedPage(c.hashes, err)
+		}
+		c.matches = x.match(c.matches[:0], change.Key)
+		if len(c.matches) == 0 {
+			continue
+		}
+		at, hash := position{p.reached.generation, rest.Version}, partition.Of(change.Key)
+		var whole, bare *event
+		for _, w := range c.matches {
+			e := &whole
+			if w.keysOnly {
+				e = &bare
+			}
+			if *e == nil {
+				*e = newEvent(&change, at.version, w.keysOnly)
+			}
+			w.offer(c, hash, at, *e)
+		}
+		clear(c.matches)
+	}
+	return nil
+}
+
+func malformedPage(hashes partition.Range, err error) *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_FAULT, "the shard of the hashes %v sent a malformed page of changes: %v", hashes, err)
+}
+
+// countPassed tells the hub how far the tokens of idle watches have fallen behind.
+func (c *cursor) countPassed(bytes int) {
+	if round := c.hub.round.Load(); round != c.round {
+		c.round, c.passedBytes = round, 0
+	}
+	c.passedBytes += int64(bytes)
+	if c.passedBytes >= idleTokenBytes {
+		c.hub.passedBytes.Store(c.passedBytes)
+	}
+}
+
+func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
+	switch {
+	case c.retired():
+	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE, d.Reason == kvpb.Reason_REASON_HISTORY_GONE:
+		// Its watches bind to new cursors. The stores then judge each one's own position.
+		c.retire()
+	default:
+		for _, w := range c.hub.index.all() {
+			w.failIfBound(c, d)
+		}
+		pause(c.ctx, busyPause)
+	}
+}
+
+// retire ends the cursor, and frees its parts.
+func (c *cursor) retire() {
+	c.hub.unlist(c, true)
+	c.mu.Lock()
+	c.cancel()
+	c.mu.Unlock()
+	for _, w := range c.hub.index.all() {
+		w.leave(c)
+	}
+}
+
+// join makes a part live if it has reached the cursor. Otherwise it returns the part's next pages.
+// If there are none yet, the watch is woken when there may be.
+func (c *cursor) join(w *watch, p *part) []page {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.retired() {
+		w.leave(c)
+		return nil
+	}
+	at := c.position.Load()
+	from, verified, live := w.goLive(p, at)
+	if live {
+		return nil
+	}
+	if next := c.ring.after(from); len(next) > 0 {
+		return next
+	}
+	c.waiters[w] = struct{}{}
+	if !c.backfilling && (at != nil || !verified) {
+		c.backfilling = true
+		go c.backfill(w, p, from, verified)
+	}
+	return nil
+}
+
+// backfill reads the page after a part's position from the store, which also verifies it.
+func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
+	r := &kvpb.FeedPageRequest{After: from.message()}
+	if verified {
+		r.WaitMs = uint32(busyPause.Milliseconds()) // there are changes, unless a deposed leader answers
+	}
+	got, d := c.hub.fetch(c.ctx, c.hashes, r)
+	c.hub.metrics.olderPages.Inc()
+	switch {
+	case c.retired():
+	case d.GetReason() == kvpb.Reason_REASON_EPOCH_STALE:
+		c.retire()
+	case d != nil:
+		w.fail(kvpb.Error(d))
+	case len(got.Changes) == 0:
+		w.skipTo(p, positionOf(got.Reached))
+	}
+	share := c.hub.ringShare()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if reached := positionOf(got.GetReached()); reached.version > from.version {
+		c.ring.older.add(page{after: from, reached: reached, changes: got.Changes}, share, maxOlderPages)
+	}
+	c.backfilling = false
+	c.wakeWaiters()
+}
+
+// wakeWaiters needs mu.
+func (c *cursor) wakeWaiters() {
+	for w := range c.waiters {
+		w.notify()
+	}
+	clear(c.waiters)
+}

@@ -1,0 +1,116 @@
+package watch
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/dispatch"
+)
+
+const (
+	// maxMessageBytes is the size at which a message ends.
+	maxMessageBytes = 64 << 10
+	// freeMessageBytes are not charged. The limit on watches bounds such messages.
+	freeMessageBytes = 2 << 10
+	// maxRoomWait bounds the wait for the memory of a message.
+	maxRoomWait = 30 * time.Second
+)
+
+// sendEvents sends the events in as few messages as they fit, the last one with the token.
+func (w *watch) sendEvents(events []*event, token []byte) error {
+	for {
+		n, bytes := 0, 0
+		for ; n < len(events) && bytes < maxMessageBytes; n++ {
+			bytes += events[n].sentBytes()
+		}
+		if n == len(events) {
+			return w.sendMessage(events, bytes, token)
+		}
+		if err := w.sendMessage(events[:n], bytes, nil); err != nil {
+			return err
+		}
+		events = events[n:]
+	}
+}
+
+func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
+	charged, err := w.reserve(bytes)
+	if err != nil {
+		return err
+	}
+	m := &w.message
+	defer func() {
+		clear(m.Changes)
+		m.Changes = m.Changes[:0]
+	}()
+	reads, d := w.fill(m, events)
+	if d == nil {
+		d = w.reading.Authorize() // last, because the steps before may have waited (F18)
+	}
+	if d != nil {
+		w.sink.Budget.Release(charged)
+		return kvpb.Error(d)
+	}
+	m.ResumeToken = token
+	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
+	w.stateBegins, w.incomplete = false, w.incomplete && token == nil
+	if err := w.sink.Send(m, charged); err != nil {
+		return err
+	}
+	runtime.KeepAlive(reads) // for the watches that send the same values meanwhile
+	w.hub.metrics.changes.Add(float64(len(events)))
+	// The dispatcher has charged the reads of the state.
+	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
+		w.caller.ChargeResponse(bytes)
+		w.caller.Pace(w.ctx)
+	}
+	return nil
+}
+
+// reserve waits for the memory of a message. One large change may go to thousands of watches,
+// which then take turns.
+func (w *watch) reserve(bytes int) (charged int, err error) {
+	if bytes <= freeMessageBytes {
+		return 0, nil
+	}
+	b := w.sink.Budget
+	bytes *= 1 + w.sink.Copies
+	for wait, waited := 5*time.Millisecond, time.Duration(0); !b.TryAcquireSparing(bytes); wait = min(2*wait, 500*time.Millisecond) {
+		if err := w.failure(); err != nil {
+			return 0, err
+		}
+		if waited > maxRoomWait {
+			return 0, kvpb.Error(w.hub.config.Dispatcher.Reject(dispatch.CauseUnreadResponses, 1000,
+				"clients have not read %d MiB of responses, this router's maximum: resume the watch later", b.Max>>20))
+		}
+		pause(w.ctx, wait/2+rand.N(wait))
+		waited += wait
+	}
+	return bytes, nil
+}
+
+// fill adds the changes of the events to a message. It reads their large values, all at once.
+func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
+	var reads []*valueRead
+	for _, e := range events {
+		if e.large != nil {
+			reads = append(reads, w.hub.readValue(e))
+		}
+	}
+	next := reads
+	for _, e := range events {
+		if e.large == nil {
+			m.Changes = append(m.Changes, &e.change)
+			continue
+		}
+		<-next[0].done
+		if d := next[0].failure; d != nil {
+			return nil, d
+		}
+		m.Changes = append(m.Changes, next[0].change)
+		next = next[1:]
+	}
+	return reads, nil
+}

@@ -1,0 +1,23 @@
+// Package watch sends the changes of keys to their watchers (docs/internals/watch.md).
+//
+// Hub.Watch is the one entry, for the gRPC and HTTP listeners and for any other part of a router
+// that must learn of changes. With a guard.Trusted context it needs no rights and uses no quota.
+//
+//	store ─ page ─> cursor ─ index ─> the queues of matching watches ─> Sink
+//	                  └─> ring <─ watches that are behind
+//
+// A cursor follows one range of hashes for all watches, on a goroutine of its own. A watch runs on
+// its caller's goroutine. Locks are taken in this order: Hub.mu, cursor.mu, index.mu, watch.mu.
+//
+//	to change                                     edit
+//	which keys a request selects                  selection.go
+//	how a watch begins; its state                 start.go
+//	queues; catching up; when a token is sent     watch.go, parts.go
+//	messages, their memory; large values          deliver.go; event.go
+//	following a shard; the pages that are kept    cursor.go; ring.go
+//	finding the watches of a key                  index.go
+//	tokens for idle watches; requests to stores   hub.go
+//	the format of a token; a metric               token.go; metrics.go
+//
+// The package knows no listener and must not import one.
+package watch

@@ -1,0 +1,254 @@
+package watch
+
+import (
+	"sort"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// part is a watch's progress in one range of hashes, which lies within one shard. watch.mu guards it.
+//
+// A live part gets its changes from its cursor. Any other is behind, and its watch reads them from
+// the cursor's ring until it has caught up. A part whose queue is full falls behind in the same way,
+// so no cursor ever waits for a watcher.
+type part struct {
+	// Every selected change up to the position is queued or sent.
+	mark
+	cursor *cursor // nil until it is bound, and after its cursor was retired
+	live   bool
+	// verified: a store has accepted the position. That of a token may be gone or foreign.
+	verified bool
+	// until is the version at which the state is complete. The part does not go live before,
+	// because nothing would tell it when a cursor passes that.
+	until uint64
+}
+
+const (
+	// maxQueueBytes bounds the events that cursors queue for one watch.
+	maxQueueBytes = 32 << 10
+	// maxReplayBytes bounds those that it takes from rings in one turn.
+	maxReplayBytes = 64 << 10
+)
+
+// reached is the position of the part, or that of its cursor if it is live.
+func (p *part) reached() position {
+	if p.live {
+		return later(p.position, *p.cursor.position.Load())
+	}
+	return p.position
+}
+
+// cut divides the parts at the bounds of ranges, which cover them. It calls each, with the index of
+// its range, for every new part. No part may be bound.
+func cut(parts []*part, ranges []partition.Range, each func(*part, int)) []*part {
+	var pieces []*part
+	at := 0
+	for _, p := range parts {
+		for at < len(ranges) && ranges[at].Last < p.hashes.First {
+			at++
+		}
+		for i := at; i < len(ranges) && overlaps(ranges[i], p.hashes); i++ {
+			piece := *p
+			piece.hashes = intersection(p.hashes, ranges[i])
+			each(&piece, i)
+			pieces = append(pieces, &piece)
+		}
+	}
+	return pieces
+}
+
+// bind gives each part the cursor of its shard, and divides those whose shards have split.
+// prepare, if not nil, first replaces the parts.
+func (w *watch) bind(prepare func([]*part) []*part) *kvpb.ErrorDetail {
+	shards, d := w.hub.shards(w.selection.hashes)
+	if d != nil {
+		return d
+	}
+	cursors := make([]*cursor, len(shards))
+	for i, hashes := range shards {
+		cursors[i] = w.hub.acquire(hashes)
+		defer cursors[i].release()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unbind(w.parts)
+	if prepare != nil {
+		w.parts = prepare(w.parts)
+	}
+	w.parts = cut(w.parts, shards, func(p *part, i int) {
+		p.cursor = cursors[i]
+		p.cursor.users.Add(1)
+	})
+	w.behind, w.unbound = len(w.parts), false
+	return nil
+}
+
+// unbind needs mu.
+func (w *watch) unbind(parts []*part) {
+	for _, p := range parts {
+		if p.cursor == nil {
+			continue
+		}
+		if p.live {
+			w.fallBehind(p, p.reached())
+		}
+		p.cursor.release()
+		p.cursor = nil
+		w.unbound = true
+	}
+}
+
+// fallBehind ends the live delivery of a part. It needs mu.
+func (w *watch) fallBehind(p *part, at position) {
+	p.position = at
+	p.live = false
+	w.behind++
+}
+
+// partsIn returns the parts that have some of the hashes. It needs mu.
+func (w *watch) partsIn(hashes partition.Range) []*part {
+	first := sort.Search(len(w.parts), func(i int) bool { return w.parts[i].hashes.Last >= hashes.First })
+	end := first
+	for end < len(w.parts) && w.parts[end].hashes.First <= hashes.Last {
+		end++
+	}
+	return w.parts[first:end]
+}
+
+// offer queues a selected change, if its part is live at this cursor and has yet to see it.
+func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.partsIn(partition.Range{First: hash, Last: hash}) {
+		switch {
+		case p.cursor != c || !p.live || at.version <= p.version:
+		case w.queuedBytes >= maxQueueBytes:
+			w.fallBehind(p, position{at.generation, at.version - 1})
+			w.hub.metrics.overflows.Inc()
+		default:
+			p.position = at
+			w.enqueue(e)
+			w.notify()
+		}
+	}
+}
+
+// enqueue needs mu.
+func (w *watch) enqueue(e *event) {
+	w.queue = append(w.queue, e)
+	w.queuedBytes += e.queuedBytes()
+}
+
+// goLive makes a part live if it is not behind its cursor, which is at the given position or at
+// none yet. The caller holds the cursor's lock.
+func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if at != nil && p.position == *at {
+		p.verified = true
+	}
+	if at != nil && p.cursor != nil && p.verified && p.version >= max(at.version, p.until) {
+		p.live = true
+		w.behind--
+	}
+	return p.position, p.verified, p.live
+}
+
+// skipTo moves a part that is behind over a page without changes.
+func (w *watch) skipTo(p *part, at position) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.position = later(p.position, at)
+	p.verified = true
+}
+
+// leave frees the parts of a retired cursor.
+func (w *watch) leave(c *cursor) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.partsIn(c.hashes) {
+		if p.cursor == c {
+			w.unbind([]*part{p})
+			w.notify()
+		}
+	}
+}
+
+func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
+	w.mu.Lock()
+	parts := w.partsIn(c.hashes)
+	bound := len(parts) > 0 && parts[0].cursor == c
+	w.mu.Unlock()
+	if bound {
+		w.fail(kvpb.Error(d))
+	}
+}
+
+// catchUp queues up to room bytes for the parts that are behind, and makes those live that are
+// not any more. It reports whether it could go on at once.
+func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
+	w.mu.Lock()
+	behind, unbound := w.behind, w.unbound
+	w.mu.Unlock()
+	if behind == 0 {
+		return false, nil
+	}
+	if unbound {
+		if d := w.bind(nil); d != nil {
+			return false, d
+		}
+	}
+	w.turn++ // each part comes first in turn
+	for i := range w.parts {
+		p := w.parts[(w.turn+i)%len(w.parts)]
+		w.mu.Lock()
+		c, live := p.cursor, p.live
+		w.mu.Unlock()
+		if c == nil || live {
+			continue
+		}
+		if next := c.join(w, p); len(next) > 0 {
+			more = true
+			if room, d = w.replay(p, next, room); d != nil {
+				return false, d
+			}
+		}
+	}
+	return more, nil
+}
+
+// replay queues a part's changes from pages that continue it, and returns the room that is left.
+func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) {
+	w.mu.Lock()
+	at := p.position
+	w.mu.Unlock()
+	var events []*event
+	var change keys.Change
+	for i := 0; i < len(next) && room > 0; i++ {
+		rest := keys.Page{Bytes: next[i].changes}
+		for len(rest.Bytes) > 0 && room > 0 {
+			if err := rest.Next(&change); err != nil {
+				return 0, malformedPage(p.hashes, err)
+			}
+			if rest.Version > at.version && w.selection.holds(change.Key) && p.hashes.Contains(partition.Of(change.Key)) {
+				e := newEvent(&change, rest.Version, w.keysOnly)
+				events = append(events, e)
+				room -= e.queuedBytes()
+				at = position{next[i].reached.generation, rest.Version}
+			}
+		}
+		if len(rest.Bytes) == 0 {
+			at = later(at, next[i].reached)
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range events {
+		w.enqueue(e)
+	}
+	p.position = later(p.position, at)
+	p.verified = true
+	return room, nil
+}

@@ -1,0 +1,70 @@
+package watch
+
+import (
+	"slices"
+	"sort"
+)
+
+// page holds all changes of a cursor's hashes between two positions. It never changes.
+type page struct {
+	after, reached position
+	changes        []byte // as keys.Page encodes them
+}
+
+// pageOverhead is the memory of a page beside its changes.
+const pageOverhead = 96
+
+// continues reports whether the page has the next changes after a position. A store has accepted
+// the page's own generation, and so would accept every later one.
+func (p *page) continues(at position) bool {
+	return p.after.version <= at.version && at.version < p.reached.version && p.after.generation <= at.generation
+}
+
+// ring keeps the pages of one cursor for the watches that are behind it (F14).
+type ring struct {
+	// live are the newest pages of the cursor, without a gap.
+	live pages
+	// older were fetched for watches further behind. After a router has failed, its watches arrive
+	// with similar positions, and one read from the store serves them all.
+	older pages
+}
+
+// maxOlderPages bounds the search in ring.older, and maxPagesAtOnce what a watch takes in one turn.
+const (
+	maxOlderPages  = 256
+	maxPagesAtOnce = 64
+)
+
+// after returns pages that continue a position one after another, or none.
+func (r *ring) after(at position) []page {
+	live := r.live.list
+	i := sort.Search(len(live), func(i int) bool { return live[i].reached.version > at.version })
+	if i < len(live) && live[i].continues(at) {
+		return slices.Clone(live[i:min(len(live), i+maxPagesAtOnce)])
+	}
+	for _, p := range r.older.list {
+		if p.continues(at) {
+			return []page{p}
+		}
+	}
+	return nil
+}
+
+func (r *ring) bytes() int { return r.live.bytes + r.older.bytes }
+
+// pages is a queue that drops its oldest.
+type pages struct {
+	list  []page
+	bytes int
+}
+
+// add keeps the new page even if it exceeds the limits.
+func (q *pages) add(p page, maxBytes, maxPages int) {
+	q.list = append(q.list, p)
+	q.bytes += len(p.changes) + pageOverhead
+	for len(q.list) > 1 && (q.bytes > maxBytes || len(q.list) > maxPages) {
+		q.bytes -= len(q.list[0].changes) + pageOverhead
+		q.list[0] = page{}
+		q.list = q.list[1:]
+	}
+}

@@ -1,0 +1,175 @@
+package watch
+
+import (
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// start gives the watch its positions, and sends the state if it is asked for.
+func (w *watch) start(r *kvpb.WatchRequest) error {
+	if len(r.ResumeToken) > 0 {
+		return w.resume(r.ResumeToken)
+	}
+	now, err := w.now()
+	if err != nil {
+		return err
+	}
+	// The cursors also keep the shards recording, however long the state takes.
+	if d := w.bind(func([]*part) []*part { return partsAt(now, true) }); d != nil {
+		return kvpb.Error(d)
+	}
+	if !r.WithState {
+		return nil
+	}
+	return w.sendState(now)
+}
+
+func partsAt(marks []mark, verified bool) []*part {
+	parts := make([]*part, len(marks))
+	for i, m := range marks {
+		parts[i] = &part{mark: m, verified: verified}
+	}
+	return parts
+}
+
+// maxVerifyTime is how long an unavailable shard holds up the first message of a resumed watch.
+const maxVerifyTime = time.Second
+
+// resume waits until the stores have accepted the positions of a token. One that is too old then
+// fails before the first message, while an HTTP status can still say so.
+func (w *watch) resume(token []byte) error {
+	marks, d := parseToken(token, w.cluster, &w.selection)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	if d := w.bind(func([]*part) []*part { return partsAt(marks, false) }); d != nil {
+		return kvpb.Error(d)
+	}
+	late := time.After(maxVerifyTime)
+	for {
+		if _, d := w.catchUp(0); d != nil {
+			return kvpb.Error(d)
+		}
+		w.mu.Lock()
+		err, verified := w.err, !slices.ContainsFunc(w.parts, func(p *part) bool { return !p.verified })
+		w.mu.Unlock()
+		if err != nil || verified {
+			return err
+		}
+		select {
+		case <-w.wake:
+		case <-late:
+			return nil
+		}
+	}
+}
+
+const (
+	// maxPositionReads bounds the shards that one watch asks at once.
+	maxPositionReads = 32
+	// maxSplitRetries bounds how often it starts over because a shard has split meanwhile.
+	maxSplitRetries = 4
+)
+
+// now returns the present position of each shard.
+func (w *watch) now() ([]mark, error) {
+	for retries := 0; ; retries++ {
+		shards, d := w.hub.shards(w.selection.hashes)
+		if d != nil {
+			return nil, kvpb.Error(d)
+		}
+		marks := make([]mark, len(shards))
+		reads, ctx := errgroup.WithContext(guard.Trusted(w.ctx))
+		reads.SetLimit(maxPositionReads)
+		for i := range marks {
+			marks[i].hashes = intersection(shards[i], w.selection.hashes)
+			reads.Go(func() error {
+				got, d := w.hub.fetch(ctx, marks[i].hashes, &kvpb.FeedPageRequest{})
+				if d != nil {
+					return kvpb.Error(d)
+				}
+				marks[i].position = positionOf(got.Reached)
+				return nil
+			})
+		}
+		err := reads.Wait()
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_EPOCH_STALE || retries == maxSplitRetries {
+			return marks, err
+		}
+	}
+}
+
+// sendState sends the records that have not changed since the first positions (F9). The others
+// follow as changes, so no key arrives twice or goes back in time. The state is complete at the
+// positions after the scan.
+func (w *watch) sendState(first []mark) error {
+	w.stateBegins, w.incomplete = true, true
+	err := w.readState(func(scanned *kvpb.ScanResponse) error {
+		var events []*event
+		for _, r := range scanned.Records {
+			if r.Version <= markOf(first, partition.Of(r.Key)).version {
+				events = append(events, &event{change: kvpb.Change{
+					Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
+					Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs,
+				}})
+			}
+		}
+		if err := w.failure(); err != nil || len(events) == 0 {
+			return err
+		}
+		return w.sendEvents(events, nil)
+	})
+	if err != nil {
+		return err
+	}
+	second, err := w.now()
+	if err != nil {
+		return err
+	}
+	ranges := make([]partition.Range, len(second))
+	for i := range second {
+		ranges[i] = second[i].hashes
+	}
+	d := w.bind(func(parts []*part) []*part {
+		return cut(parts, ranges, func(p *part, i int) { p.until = second[i].version })
+	})
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	return nil
+}
+
+func markOf(marks []mark, hash partition.Hash) mark {
+	at, _ := slices.BinarySearchFunc(marks, hash, func(m mark, hash partition.Hash) int { return int(int64(m.hashes.Last) - int64(hash)) })
+	return marks[at]
+}
+
+// readState passes the present records of the selection to send.
+func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
+	s, c := &w.selection, &w.hub.config
+	if !s.exact {
+		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly}
+		if len(s.prefix) > 0 && slices.Equal(s.span.Start, s.prefix) && slices.Equal(s.span.End, kvpb.PrefixEnd(s.prefix)) {
+			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly} // with a whole tag it asks one shard
+		}
+		return c.Scan(w.ctx, scan, send)
+	}
+	responses := make(chan *kvpb.Response, 1)
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly}}}
+	c.Dispatcher.Start(w.ctx, get, time.Now().Add(c.Timeout), func(r *kvpb.Response) { responses <- r })
+	response := <-responses
+	if d := response.GetError(); d != nil {
+		return kvpb.Error(d)
+	}
+	got := response.GetGet()
+	if !got.Found {
+		return nil
+	}
+	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs}}})
+}

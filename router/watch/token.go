@@ -1,0 +1,99 @@
+package watch
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A resume token names no shard, store or router, so it outlives all of them (F8). Integers are
+// big-endian:
+//
+//	format u8, cluster u64, checksum of the selection u32
+//	for each range of hashes, ascending: last hash u32, generation u32, version u64
+//	checksum of all this u32
+const (
+	tokenFormat    = 1
+	tokenHeadBytes = 1 + 8 + 4
+	tokenPartBytes = 4 + 4 + 8
+	checksumBytes  = 4
+)
+
+// position is a point in the changes of a range of hashes. Versions alone order positions; the
+// generation tells a store whether the position has survived its recoveries (F5).
+type position struct {
+	generation uint32
+	version    uint64
+}
+
+func positionOf(p *kvpb.FeedPosition) position { return position{p.GetGeneration(), p.GetVersion()} }
+
+func (p position) message() *kvpb.FeedPosition {
+	return &kvpb.FeedPosition{Generation: p.generation, Version: p.version}
+}
+
+func later(a, b position) position {
+	if a.version > b.version || a.version == b.version && a.generation > b.generation {
+		return a
+	}
+	return b
+}
+
+// mark is the position of a range of hashes.
+type mark struct {
+	hashes partition.Range
+	position
+}
+
+func beginToken(cluster ident.ClusterID, selected uint32, marks int) []byte {
+	b := append(make([]byte, 0, tokenHeadBytes+marks*tokenPartBytes+checksumBytes), tokenFormat)
+	b = binary.BigEndian.AppendUint64(b, uint64(cluster))
+	return binary.BigEndian.AppendUint32(b, selected)
+}
+
+func appendMark(b []byte, m mark) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(m.hashes.Last))
+	b = binary.BigEndian.AppendUint32(b, m.generation)
+	return binary.BigEndian.AppendUint64(b, m.version)
+}
+
+func endToken(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
+
+// parseToken returns marks that cover the hashes of the selection.
+func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *kvpb.ErrorDetail) {
+	malformed := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token is malformed: pass one of an earlier watch unchanged")
+	body := token[:max(0, len(token)-checksumBytes)]
+	switch {
+	case len(body) < tokenHeadBytes || crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(token[len(body):]):
+		return nil, malformed
+	case body[0] != tokenFormat:
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token has format %d, and this router knows %d: upgrade the router", body[0], tokenFormat)
+	case binary.BigEndian.Uint32(body[9:]) != s.checksum():
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token belongs to a watch of other keys: give the same key, prefix or range")
+	}
+	if from := ident.ClusterID(binary.BigEndian.Uint64(body[1:])); from != cluster {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE,
+			"the resume token is of cluster %v, and this is cluster %v: watch again without the token, with the state first", from, cluster)
+	}
+	var marks []mark
+	next, rest := uint64(s.hashes.First), body[tokenHeadBytes:]
+	for ; len(rest) >= tokenPartBytes; rest = rest[tokenPartBytes:] {
+		last := binary.BigEndian.Uint32(rest)
+		if uint64(last) < next || len(marks) == maxParts {
+			return nil, malformed
+		}
+		at := position{binary.BigEndian.Uint32(rest[4:]), binary.BigEndian.Uint64(rest[8:])}
+		marks = append(marks, mark{partition.Range{First: partition.Hash(next), Last: partition.Hash(last)}, at})
+		next = uint64(last) + 1
+	}
+	if len(rest) > 0 || next != uint64(s.hashes.Last)+1 {
+		return nil, malformed
+	}
+	return marks, nil
+}
+
+// maxParts bounds the ranges of a token: a cluster has no more shards.
+const maxParts = 4096

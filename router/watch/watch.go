@@ -1,0 +1,235 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/dispatch"
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+// Sink receives the messages of one watch.
+type Sink struct {
+	// Budget is charged for large messages before their values are read.
+	Budget *budget.Budget
+	// Copies is how many copies of the values Send makes. They are charged too.
+	Copies int
+	// Send may block, which makes only its own watch fall behind. It must release the charged bytes
+	// of Budget. It must not modify the message, or keep it; the changes in it may be kept.
+	Send func(m *kvpb.WatchResponse, charged int) error
+}
+
+// watch is one call of Hub.Watch.
+//
+// Each turn takes the queue together with the positions that it leads to, under one lock. A token
+// therefore resumes exactly after the changes that were sent before it (F10).
+type watch struct {
+	hub       *Hub
+	selection selection
+	keysOnly  bool
+	wake      chan struct{}
+	slot      int // in its list of the index, which guards it
+
+	mu          sync.Mutex
+	parts       []*part // ascending; only the watch's goroutine replaces them
+	behind      int     // parts that are not live
+	unbound     bool    // some part has no cursor
+	queue       []*event
+	queuedBytes int
+	tokenDue    bool
+	err         error // ends it
+
+	// Owned by the watch's goroutine.
+	ctx      context.Context
+	caller   *guard.Caller
+	reading  guard.Reading
+	sink     Sink
+	cluster  ident.ClusterID
+	checksum uint32
+	turn     int
+	spare    []*event
+	message  kvpb.WatchResponse
+	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
+	stateBegins, incomplete bool
+	lastToken               time.Time
+	tokenTimer              *time.Timer // runs while changes were sent after the last token
+	tokenTimerRuns          bool
+}
+
+// tokenEvery bounds how often a watch of many shards sends a token with its changes, and how long
+// after a change the next token comes. A token has 16 bytes for each shard.
+const tokenEvery = time.Second
+
+// Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
+// carry a guard.Caller. After a message with a token, no later write is missed.
+func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
+	selected, d := selectionOf(r)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	w := &watch{
+		hub: h, selection: selected, keysOnly: r.KeysOnly, wake: make(chan struct{}, 1), tokenDue: true,
+		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
+	}
+	w.reading = w.caller.Reading("watch", selected.span)
+	if d := w.admit(r); d != nil {
+		return kvpb.Error(d)
+	}
+	defer w.close()
+	defer context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })()
+
+	err := w.start(r)
+	if err == nil {
+		err = w.run()
+	}
+	if ctx.Err() != nil {
+		err = ctx.Err()
+	}
+	h.metrics.end(err)
+	return err
+}
+
+func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
+	if d := w.reading.Authorize(); d != nil {
+		return d
+	}
+	if d := w.caller.Charge(func() (string, int, int) { return "watch", 1, r.SizeVT() }); d != nil {
+		return d
+	}
+	c := &w.hub.config
+	table, d := c.Dispatcher.Routes()
+	if d != nil {
+		return d
+	}
+	w.cluster = table.Cluster
+	switch {
+	case w.hub.index.add(w, c.MaxWatches):
+		return nil
+	case w.hub.index.len() < c.MaxWatches:
+		return shuttingDown()
+	}
+	return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router has %d watches, its maximum: close some, ask another router, or raise --max-watches", c.MaxWatches)
+}
+
+func (w *watch) close() {
+	w.hub.index.remove(w)
+	if w.tokenTimer != nil {
+		w.tokenTimer.Stop()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unbind(w.parts)
+	w.queue = nil
+}
+
+func (w *watch) run() error {
+	for {
+		more, d := w.catchUp(maxReplayBytes)
+		if d != nil {
+			return kvpb.Error(d)
+		}
+		if err := w.flush(); err != nil {
+			return err
+		}
+		if !more {
+			<-w.wake
+		}
+	}
+}
+
+// flush sends what is queued, and a token if one is due.
+func (w *watch) flush() error {
+	now := time.Now()
+	w.mu.Lock()
+	ending := w.err
+	if ending != nil && kvpb.DetailOf(ending).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+		w.mu.Unlock()
+		return ending
+	}
+	events := w.queue
+	w.queue, w.queuedBytes = w.spare, 0
+	var token []byte
+	if w.wantsToken(len(events) > 0, now) {
+		token = w.token()
+		w.tokenDue = false
+	}
+	w.mu.Unlock()
+
+	if len(events) > 0 || token != nil {
+		if err := w.sendEvents(events, token); err != nil {
+			return err
+		}
+		w.scheduleToken(token != nil, now)
+	}
+	clear(events)
+	w.spare = events[:0]
+	return ending
+}
+
+// wantsToken needs mu.
+func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
+	if w.incomplete {
+		return !slices.ContainsFunc(w.parts, func(p *part) bool { return p.version < p.until })
+	}
+	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
+}
+
+// token needs mu.
+func (w *watch) token() []byte {
+	b := beginToken(w.cluster, w.checksum, len(w.parts))
+	for _, p := range w.parts {
+		b = appendMark(b, mark{p.hashes, p.reached()})
+	}
+	return endToken(b)
+}
+
+// scheduleToken makes sure that a token follows the changes just sent, unless they had one.
+func (w *watch) scheduleToken(hadToken bool, now time.Time) {
+	switch {
+	case hadToken:
+		w.lastToken = now
+		if w.tokenTimerRuns {
+			w.tokenTimer.Stop()
+		}
+	case w.tokenTimer == nil:
+		w.tokenTimer = time.AfterFunc(tokenEvery, w.requestToken)
+	case !w.tokenTimerRuns:
+		w.tokenTimer.Reset(tokenEvery)
+	}
+	w.tokenTimerRuns = !hadToken
+}
+
+func (w *watch) requestToken() {
+	w.mu.Lock()
+	w.tokenDue = true
+	w.mu.Unlock()
+	w.notify()
+}
+
+// fail ends the watch. Only the first error counts.
+func (w *watch) fail(err error) {
+	w.mu.Lock()
+	if w.err == nil {
+		w.err = err
+	}
+	w.mu.Unlock()
+	w.notify()
+}
+
+func (w *watch) failure() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+func (w *watch) notify() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}

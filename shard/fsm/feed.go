@@ -1,0 +1,279 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// feed records a shard's changes for watches, while FeedSet has switched it on (F2, F3).
+//
+// The history is a sequence of records with consecutive numbers, so that it is written, read and
+// trimmed without an iterator. The changes of an entry join the newest record, the tail, unless
+// that is full. A follower applies dozens of entries in a batch, and so writes a few records
+// instead of one for each entry; every replica later deletes as few.
+//
+// Invariants:
+//
+//   - Where a record ends depends on the entries alone. A batch that ends within the tail writes
+//     it as far as it has grown, and the next batch writes it again.
+//   - The versions within a record are consecutive.
+//   - While the shard records, every change above Floor is in the records from First on. Only the
+//     tail can still change, and it is not trimmed.
+type feed struct {
+	History
+	tail historyRecord // number Next-1; empty if there is none
+
+	// What the next Flush writes and deletes.
+	closed        []byte // the records before the tail, encoded one after another
+	closedEnds    []int  // in closed
+	tailChanged   bool
+	trimmed       uint64 // how many records before First
+	boundsChanged bool
+
+	unpublished bool // see TakeHistory
+}
+
+// History says which changes a shard has stored.
+type History struct {
+	Recording bool
+	// The records have the numbers from First up to, but without, Next.
+	First, Next uint64
+	// Floor is the version after which no change is missing, and Version that of the shard. Both
+	// are current only while it records.
+	Floor, Version uint64
+	// The sums of the changes that were ever recorded, and of those that were trimmed.
+	recordedBytes, trimmedBytes uint64
+}
+
+// Bytes is the size of the stored changes.
+func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
+
+// TrimLimit is the number below which records may be trimmed.
+func (h *History) TrimLimit() uint64 {
+	if h.Recording && h.Next > h.First {
+		return h.Next - 1
+	}
+	return h.Next
+}
+
+// Both sizes belong to the feature level.
+const (
+	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
+	// the tail for almost every entry, so a larger one would cost it more than followers save.
+	fullTailBytes = 1 << 10
+	// maxRecordBytes is the size at which a record ends within an entry.
+	maxRecordBytes = 64 << 10
+)
+
+// record adds the writes of the entry that was just applied. Those that were rolled back are no
+// longer among them.
+func (m *Machine) record(writes []write) {
+	f := &m.feed
+	version := m.state.Version() - uint64(len(writes))
+	limit := fullTailBytes
+	for i := range writes {
+		if len(f.tail.changes) == 0 || len(f.tail.changes) >= limit || f.tail.last != version {
+			f.beginRecord(version + 1)
+		}
+		limit = maxRecordBytes
+		version++
+		f.add(&writes[i], version, m.state.Time)
+	}
+}
+
+func (f *feed) beginRecord(first uint64) {
+	if f.tailChanged {
+		f.closed = f.tail.appendTo(f.closed)
+		f.closedEnds = append(f.closedEnds, len(f.closed))
+	}
+	f.tail = historyRecord{first: first, changes: reuse(f.tail.changes, 2*fullTailBytes)}
+	f.Next++
+}
+
+func (f *feed) add(w *write, version, time uint64) {
+	before := len(f.tail.changes)
+	f.tail.changes = keys.AppendChange(f.tail.changes, &keys.Change{
+		Key: w.key, Value: w.record.Value, Length: len(w.record.Value) + int(w.droppedBytes), Expiry: w.record.Expiry,
+		Cause: uint8(w.cause.kind), Deleted: w.deleted, ExpiryGiven: w.cause.expiryGiven,
+	})
+	f.recordedBytes += uint64(len(f.tail.changes) - before)
+	f.Version = version
+	f.tail.last, f.tail.time, f.tail.recordedBytes = version, time, f.recordedBytes
+	f.tailChanged = true
+}
+
+// reuse empties a buffer. It drops one that is far larger than usual, because a store has
+// hundreds of machines.
+func reuse(b []byte, usualBytes int) []byte {
+	if cap(b) > 8*usualBytes {
+		return nil
+	}
+	return b[:0]
+}
+
+// setRecording applies FeedSet.
+func (m *Machine) setRecording(on bool) {
+	f := &m.feed
+	if f.Recording == on {
+		return
+	}
+	f.Recording = on
+	f.Floor = m.state.Version()
+	f.Version = f.Floor
+	f.boundsChanged = true
+}
+
+// trim applies FeedTrim (F4).
+func (m *Machine) trim(below uint64) error {
+	f := &m.feed
+	below = min(below, f.TrimLimit(), f.First+command.MaxTrim)
+	if below <= f.First {
+		return nil
+	}
+	last, err := m.historyRecord(below - 1)
+	if err != nil {
+		return err
+	}
+	f.trimmed += below - f.First
+	f.First = below
+	f.Floor = max(f.Floor, last.last)
+	f.trimmedBytes = last.recordedBytes
+	f.boundsChanged = true
+	if f.First == f.Next {
+		f.tail.changes = nil // the next change begins a record
+	}
+	return nil
+}
+
+// historyRecord returns a record that exists, even if the current batch holds it.
+func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
+	f := &m.feed
+	if number == f.Next-1 {
+		return f.tail, nil
+	}
+	if first := f.firstClosed(); number >= first {
+		return parseHistoryRecord(f.closedRecord(int(number - first)))
+	}
+	return readHistoryRecord(m.view, number)
+}
+
+// firstClosed is the number of the first record in closed.
+func (f *feed) firstClosed() uint64 { return f.Next - 1 - uint64(len(f.closedEnds)) }
+
+func (f *feed) closedRecord(i int) []byte {
+	if i == 0 {
+		return f.closed[:f.closedEnds[0]]
+	}
+	return f.closed[f.closedEnds[i-1]:f.closedEnds[i]]
+}
+
+// flushFeed writes what the batch has changed in the history. The deletions come last, because
+// they may include its own records.
+func (m *Machine) flushFeed(b engine.Batch) {
+	f, space := &m.feed, m.view.Space()
+	for i := range f.closedEnds {
+		m.key = keys.AppendHistory(m.key[:0], f.firstClosed()+uint64(i))
+		b.Put(space, m.key, f.closedRecord(i))
+	}
+	if f.tailChanged {
+		m.key = keys.AppendHistory(m.key[:0], f.Next-1)
+		m.value = f.tail.appendTo(m.value[:0])
+		b.Put(space, m.key, m.value)
+	}
+	for number := f.First - f.trimmed; number < f.First; number++ {
+		m.key = keys.AppendHistory(m.key[:0], number)
+		b.Delete(space, m.key)
+	}
+	if f.boundsChanged {
+		b.Put(space, keys.HistoryBounds, f.encodeBounds())
+	}
+	f.closed = reuse(f.closed, 8*fullTailBytes)
+	f.closedEnds = f.closedEnds[:0]
+	f.trimmed = 0
+	f.tailChanged, f.boundsChanged = false, false
+	f.unpublished = true
+}
+
+// loadFeed reads the bounds and the tail. The bounds do not name the tail, or every batch would
+// have to write them.
+func (m *Machine) loadFeed() error {
+	f := &m.feed
+	var err error
+	if f.History, err = readBounds(m.view); err != nil {
+		return err
+	}
+	f.Version = m.state.Version()
+	f.unpublished = true
+	if f.Floor == 0 && !f.Recording {
+		return nil // it has never recorded
+	}
+	_, end := keys.History.Bounds()
+	it, err := m.view.Iterate(keys.AppendHistory(nil, f.First), end)
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	if !it.Last() {
+		return it.Err()
+	}
+	number, badKey := keys.ParseHistory(it.Key())
+	tail, badValue := parseHistoryRecord(append([]byte(nil), it.Value()...))
+	if err := errors.Join(badKey, badValue); err != nil {
+		return fmt.Errorf("the newest record of the history: %w", err)
+	}
+	f.tail, f.Next, f.recordedBytes = tail, number+1, tail.recordedBytes
+	return nil
+}
+
+// TakeHistory returns the history if it has changed since the last call, and otherwise nil. It
+// must not be called while a batch is open.
+func (m *Machine) TakeHistory() *History {
+	if !m.feed.unpublished {
+		return nil
+	}
+	m.feed.unpublished = false
+	h := m.feed.History
+	return &h
+}
+
+// Trim says what to trim from a history.
+type Trim struct {
+	// Below is the operand of FeedTrim. It is zero if nothing is to be trimmed.
+	Below uint64
+	// OldestMs is the shard's time at the first record that stays.
+	OldestMs uint64
+}
+
+// PlanTrim finds the records that were closed before a time, or exceed a size. If the shard does
+// not record, these are all. It must not be called while a batch is open.
+func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
+	if err := m.load(); err != nil {
+		return Trim{}, err
+	}
+	f := &m.feed
+	var plan Trim
+	low, high := f.First, min(f.TrimLimit(), f.First+command.MaxTrim)
+	if !f.Recording {
+		low = high
+	}
+	for low < high {
+		middle := low + (high-low)/2
+		r, err := readHistoryRecord(m.view, middle)
+		if err != nil {
+			return Trim{}, err
+		}
+		if fromHere := f.recordedBytes - r.recordedBytes + uint64(len(r.changes)); r.time < beforeMs || fromHere > keepBytes {
+			low = middle + 1
+		} else {
+			high, plan.OldestMs = middle, r.time
+		}
+	}
+	if low > f.First {
+		plan.Below = low
+	}
+	return plan, nil
+}

@@ -1,0 +1,93 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// The stored formats of the history. Numbers are u64, little endian.
+//
+//	a record    format u8, first and last version, time, recorded bytes, the changes (keys.Change)
+//	its bounds  format u8, recording u8, first number, floor, trimmed bytes
+const (
+	historyFormat     = 1
+	historyHeadBytes  = 1 + 4*8
+	historyBoundBytes = 2 + 3*8
+)
+
+// historyRecord holds changes with consecutive versions.
+type historyRecord struct {
+	first, last   uint64 // versions
+	time          uint64 // of the shard, at the last change
+	recordedBytes uint64 // of the history, up to the last change
+	changes       []byte
+}
+
+// errTrimmed says that a record of the history does not exist.
+var errTrimmed = errors.New("a record of the history is missing")
+
+func (r *historyRecord) appendTo(b []byte) []byte {
+	b = append(b, historyFormat)
+	for _, v := range [...]uint64{r.first, r.last, r.time, r.recordedBytes} {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	return append(b, r.changes...)
+}
+
+// parseHistoryRecord decodes a record; its changes point into b.
+func parseHistoryRecord(b []byte) (historyRecord, error) {
+	if err := keys.CheckFormat(b, historyFormat); err != nil {
+		return historyRecord{}, fmt.Errorf("a record of the history: %w", err)
+	}
+	if len(b) <= historyHeadBytes {
+		return historyRecord{}, fmt.Errorf("a record of the history has only %d bytes", len(b))
+	}
+	p := parser{rest: b[1:]}
+	r := historyRecord{first: p.uint64(), last: p.uint64(), time: p.uint64(), recordedBytes: p.uint64()}
+	r.changes = p.rest
+	return r, nil
+}
+
+func readHistoryRecord(view engine.View, number uint64) (historyRecord, error) {
+	value, ok, err := view.Get(keys.AppendHistory(nil, number))
+	switch {
+	case err != nil:
+		return historyRecord{}, err
+	case !ok:
+		return historyRecord{}, errTrimmed
+	}
+	return parseHistoryRecord(value)
+}
+
+func (h *History) encodeBounds() []byte {
+	b := append(make([]byte, 0, historyBoundBytes), historyFormat, 0)
+	if h.Recording {
+		b[1] = 1
+	}
+	for _, v := range [...]uint64{h.First, h.Floor, h.trimmedBytes} {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	return b
+}
+
+// readBounds returns the stored bounds as a history without records.
+func readBounds(view engine.View) (History, error) {
+	b, ok, err := view.Get(keys.HistoryBounds)
+	if err != nil || !ok {
+		return History{}, err
+	}
+	if err := keys.CheckFormat(b, historyFormat); err != nil {
+		return History{}, fmt.Errorf("the bounds of the history: %w", err)
+	}
+	if len(b) != historyBoundBytes {
+		return History{}, fmt.Errorf("the bounds of the history have %d bytes", len(b))
+	}
+	p := parser{rest: b[2:]}
+	h := History{Recording: b[1] == 1, First: p.uint64(), Floor: p.uint64(), trimmedBytes: p.uint64()}
+	h.Next, h.recordedBytes = h.First, h.trimmedBytes
+	return h, nil
+}

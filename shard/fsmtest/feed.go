@@ -1,0 +1,43 @@
+package fsmtest
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// feedPage answers at once, whatever the request's wait. The lock is held.
+func (s *Store) feedPage(r *kvpb.FeedPageRequest, generation uint32) *kvpb.Response {
+	if !s.currentHistory().Recording {
+		s.shard.Apply(command.Command{Kind: command.FeedSet, Number: 1}, s.nowMs())
+	}
+	history := s.currentHistory()
+	page := &kvpb.FeedPageResponse{Reached: &kvpb.FeedPosition{Generation: generation, Version: history.Version}}
+	if r.After != nil {
+		var err error
+		page, err = fsm.ReadPage(s.shard.view, history, fsm.QueryOf(r, generation))
+		if errors.Is(err, fsm.ErrHistoryGone) {
+			return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "shard %v no longer has these changes", s.shard.id))
+		}
+		invariant.NoError(err, "read a page of changes")
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_FeedPage{FeedPage: page}}
+}
+
+func (s *Store) currentHistory() fsm.History {
+	if h := s.shard.machine.TakeHistory(); h != nil {
+		s.history = *h
+	}
+	return s.history
+}
+
+// ForgetHistory stops the recording of changes until the next request for a page, so that all
+// positions before the next write are gone.
+func (s *Store) ForgetHistory() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.shard.Apply(command.Command{Kind: command.FeedSet}, s.nowMs())
+}

@@ -1,0 +1,141 @@
+package keys
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// MaxChangeValue is the largest value that a Change holds, in bytes. It belongs to the feature
+// level. Larger values are read when their change is delivered, so they cost the history no more
+// than small ones (F1).
+const MaxChangeValue = 256
+
+// Change is one write of one key in a shard's history.
+type Change struct {
+	Key []byte
+	// Value is nil if Length is above MaxChangeValue.
+	Value  []byte
+	Length int
+	Expiry uint64
+	// Cause is the command.Kind of the write.
+	Cause       uint8
+	Deleted     bool
+	ExpiryGiven bool // by the command
+}
+
+// A change is encoded as follows. Integers are unsigned varints. Its version follows from its place.
+//
+//	cause u8, flags u8
+//	length, key
+//	expiry, if flagged
+//	unless deleted: the value's length, and the value unless it is large
+const (
+	changeDeleted = 1 << iota
+	changeExpires
+	changeExpiryGiven
+)
+
+var errShortChange = errors.New("a change ends early")
+
+// AppendChange encodes a change.
+func AppendChange(b []byte, c *Change) []byte {
+	var flags byte
+	if c.Deleted {
+		flags |= changeDeleted
+	}
+	if c.Expiry != 0 {
+		flags |= changeExpires
+	}
+	if c.ExpiryGiven {
+		flags |= changeExpiryGiven
+	}
+	b = append(b, c.Cause, flags)
+	b = binary.AppendUvarint(b, uint64(len(c.Key)))
+	b = append(b, c.Key...)
+	if c.Expiry != 0 {
+		b = binary.AppendUvarint(b, c.Expiry)
+	}
+	if c.Deleted {
+		return b
+	}
+	b = binary.AppendUvarint(b, uint64(c.Length))
+	if c.Length > MaxChangeValue {
+		return b
+	}
+	return append(b, c.Value...)
+}
+
+// ParseChange decodes the first change of b into c, which then points into b.
+func ParseChange(b []byte, c *Change) (rest []byte, err error) {
+	if len(b) < 2 {
+		return nil, errShortChange
+	}
+	flags := b[1]
+	*c = Change{Cause: b[0], Deleted: flags&changeDeleted != 0, ExpiryGiven: flags&changeExpiryGiven != 0}
+	length, b, ok := cutUvarint(b[2:])
+	if !ok || length > uint64(len(b)) {
+		return nil, errShortChange
+	}
+	c.Key, b = b[:length:length], b[length:]
+	if flags&changeExpires != 0 {
+		if c.Expiry, b, ok = cutUvarint(b); !ok {
+			return nil, errShortChange
+		}
+	}
+	if c.Deleted {
+		return b, nil
+	}
+	length, b, ok = cutUvarint(b)
+	c.Length = int(uint32(length))
+	switch {
+	case ok && c.Length > MaxChangeValue:
+		return b, nil
+	case !ok || c.Length > len(b):
+		return nil, errShortChange
+	}
+	c.Value = b[:c.Length:c.Length]
+	return b[c.Length:], nil
+}
+
+func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {
+	v, n := binary.Uvarint(b)
+	return v, b[max(n, 0):], n > 0
+}
+
+// Page is a sequence of changes on its way from a store to a router. Each encoded change follows
+// the difference between its version and that of the one before, as an unsigned varint.
+type Page struct {
+	Bytes []byte
+	// Version is that of the change last added, or last removed by Next.
+	Version uint64
+}
+
+// Add appends an encoded change.
+func (p *Page) Add(version uint64, change []byte) {
+	p.Bytes = append(binary.AppendUvarint(p.Bytes, version-p.Version), change...)
+	p.Version = version
+}
+
+// Next removes the first change and decodes it into c. The page must not be empty.
+func (p *Page) Next(c *Change) (err error) {
+	difference, rest, ok := cutUvarint(p.Bytes)
+	if !ok || difference == 0 {
+		return errors.New("a change has no version above the one before")
+	}
+	p.Version += difference
+	p.Bytes, err = ParseChange(rest, c)
+	return err
+}
+
+// AppendHistory appends the key of the record with this number in the history.
+func AppendHistory(b []byte, number uint64) []byte {
+	return binary.BigEndian.AppendUint64(append(b, byte(History)), number)
+}
+
+// ParseHistory returns the number in a key under History.
+func ParseHistory(key []byte) (number uint64, err error) {
+	if len(key) != 9 {
+		return 0, errors.New("the key of a record of the history is malformed")
+	}
+	return binary.BigEndian.Uint64(key[1:]), nil
+}

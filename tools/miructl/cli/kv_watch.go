@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/kvtext"
+)
+
+func newKVWatch(e *env) *cobra.Command {
+	var prefix, start, end, token string
+	var limit uint64
+	var w client.Watch
+	cmd := &cobra.Command{
+		Use:   "watch [KEY]",
+		Short: "Print the changes of a key, a prefix or a range as they happen",
+		Long: `Print the changes of a key, a prefix or a range, or else of all keys, until
+interrupted. Each line is "put<TAB>key<TAB>value", "delete<TAB>key" or
+"expire<TAB>key", escaped as by kv scan. A put lacks its value if that is large
+and already replaced. With --with-state, the lines "reset" and "ready" enclose
+the present records. With -o json, one object per line; some have a token for
+--resume-token.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if e.output == outputYAML {
+				return misuse{errors.New("changes are printed as text or, with -o json, as one object per line")}
+			}
+			if len(args) == 1 {
+				if args[0] == "" || prefix+start+end != "" {
+					return misuse{errors.New("give a key that is not empty, or --prefix, or --start and --end")}
+				}
+				w.Key = []byte(args[0])
+			}
+			w.Prefix, w.Start, w.End = []byte(prefix), []byte(start), []byte(end)
+			if w.ResumeToken, err = base64.RawURLEncoding.DecodeString(token); err != nil {
+				return misuse{errors.New("--resume-token is malformed: pass a token that -o json has printed, unchanged")}
+			}
+			e.warnings = cmd.ErrOrStderr()
+			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+				return e.printChanges(ctx, cmd, kv, w, limit)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&prefix, "prefix", "", "only keys with this prefix")
+	flags.StringVar(&start, "start", "", "only keys from this one on")
+	flags.StringVar(&end, "end", "", "only keys below this one")
+	flags.BoolVar(&w.WithState, "with-state", false, "print the present records first, and again if changes were missed")
+	flags.BoolVar(&w.KeysOnly, "keys-only", false, "leave the values out")
+	flags.StringVar(&token, "resume-token", "", "continue an earlier watch of the same keys")
+	flags.Uint64Var(&limit, "limit", 0, "stop after this many changes and records (default never)")
+	cmd.MarkFlagsMutuallyExclusive("prefix", "start")
+	cmd.MarkFlagsMutuallyExclusive("prefix", "end")
+	return cmd
+}
+
+// eventView is an event of a watch, with its key and value in the text form of kvtext.
+type eventView struct {
+	Event        string  `json:"event"`
+	Key          string  `json:"key,omitempty"`
+	Value        *string `json:"value,omitempty"`
+	ValueOmitted bool    `json:"value_omitted,omitempty"`
+	Version      uint64  `json:"version,omitempty"`
+	VersionText  uint64  `json:"version_text,string,omitempty"`
+	Expires      string  `json:"expires,omitempty"`
+	ResumeToken  string  `json:"resume_token,omitempty"`
+}
+
+func viewEvent(e client.Event, keysOnly bool) eventView {
+	v := eventView{
+		Event: e.Kind.String(), Key: kvtext.Escape(e.Key), ValueOmitted: e.ValueOmitted, Version: e.Version, VersionText: e.Version,
+		Expires: kvtext.FormatTime(e.Expiry), ResumeToken: base64.RawURLEncoding.EncodeToString(e.ResumeToken),
+	}
+	if e.Kind == client.EventPut && !keysOnly && !e.ValueOmitted {
+		v.Value = new(kvtext.Escape(e.Value))
+	}
+	return v
+}
+
+// printChanges prints each event at once, so that a pipe sees it.
+func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.Client, w client.Watch, limit uint64) error {
+	out := dataOutput(cmd)
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	printed := uint64(0)
+	for event, err := range kv.Watch(ctx, w) {
+		if err != nil && ctx.Err() != nil {
+			return silentError{err} // an interrupt is how a watch ends
+		}
+		if err != nil {
+			return err
+		}
+		switch view := viewEvent(event, w.KeysOnly); {
+		case e.output == outputJSON:
+			err = encoder.Encode(view)
+		case event.Kind == client.EventProgress, event.Kind == client.EventReady && !w.WithState:
+		default:
+			err = printEvent(out, view)
+		}
+		if err != nil {
+			return fmt.Errorf("print: %w", err)
+		}
+		if len(event.Key) > 0 {
+			printed++
+		}
+		if limit > 0 && printed == limit {
+			break
+		}
+	}
+	return nil
+}
+
+func printEvent(out io.Writer, v eventView) error {
+	line := v.Event
+	if v.Key != "" {
+		line += "\t" + v.Key
+	}
+	if v.Value != nil {
+		line += "\t" + *v.Value
+	}
+	_, err := fmt.Fprintln(out, line)
+	return err
+}

@@ -1,0 +1,296 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// consumer follows a shard's changes as a router's cursor does. Each page must continue exactly
+// where the last one ended, in a history that still has all that the consumer has seen (F5, F10).
+type consumer struct {
+	world *World
+	shard ident.ShardID
+
+	at    *kvpb.FeedPosition // nil: it starts over
+	hint  uint64
+	seen  []effect          // the history up to at
+	state map[string]string // the state at its start, plus the changes
+
+	asked  int   // identifies the request that it waits for
+	store  *node // that it asks next; nil: any
+	paused bool
+}
+
+// trims says whether histories are so short that consumers fall out of them.
+func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
+
+// watched says whether a run has consumers. They do not follow a shard to its children.
+func (w *World) watched() bool { return w.seed%4 == 1 && !w.shape.splits }
+
+// feedLimits are a store's FeedRetain and FeedShardBytes. Zero is the default.
+func (w *World) feedLimits() (time.Duration, int64) {
+	if w.trims() {
+		return 300 * time.Millisecond, 4 << 10
+	}
+	return 0, 0
+}
+
+func (w *World) startConsumers() {
+	for _, id := range append(w.shardIDs(), targetShard) {
+		c := &consumer{world: w, shard: id}
+		w.consumers = append(w.consumers, c)
+		w.after(w.between(0, 100*millisecond), c.next)
+	}
+}
+
+// askPage sends a request for a page to a store. respond runs when the store responds.
+func (w *World) askPage(n *node, id ident.ShardID, page *kvpb.FeedPageRequest, respond func(*kvpb.Response)) {
+	if !n.up() {
+		return
+	}
+	incarnation := n.incarnation
+	target := &kvpb.Target{Shard: uint64(id), Epoch: &metapb.Epoch{Generation: max(1, w.pd.generation(id)), Version: 1}}
+	n.store.Submit(&store.Request{
+		Call: &kvpb.Request{Target: target, Call: &kvpb.Request_FeedPage{FeedPage: page}},
+		Respond: func(_ *store.Request, r *kvpb.Response) {
+			if n.incarnation == incarnation && n.up() {
+				w.mark('F', uint64(n.id), r.GetFeedPage().GetReached().GetVersion(), uint64(r.GetError().GetReason()))
+				respond(r)
+			}
+		},
+	})
+	n.kick()
+}
+
+func (c *consumer) next() {
+	w := c.world
+	c.asked++
+	asked, n := c.asked, c.store
+	c.store = nil
+	again := func(d Time) {
+		w.after(d, func() {
+			if c.asked == asked {
+				c.next()
+			}
+		})
+	}
+	if n == nil {
+		n = pick(w, w.nodes...)
+	}
+	if c.paused || !n.up() {
+		again(10 * millisecond)
+		return
+	}
+	again(150 * millisecond)
+	page := &kvpb.FeedPageRequest{After: c.at, Hint: c.hint, WaitMs: 100, MaxBytes: pick[uint32](w, 0, 0, 200)}
+	w.askPage(n, c.shard, page, func(r *kvpb.Response) {
+		if c.asked != asked || c.paused {
+			return
+		}
+		c.receive(n, r)
+		again(w.between(100*microsecond, 8*millisecond))
+	})
+}
+
+func (c *consumer) receive(n *node, r *kvpb.Response) {
+	w := c.world
+	switch page := r.GetFeedPage(); {
+	case page != nil:
+		c.checkPage(n, page)
+		c.at, c.hint, c.store = page.Reached, page.Hint, n
+	case r.GetError().GetReason() == kvpb.Reason_REASON_HISTORY_GONE:
+		if !w.trims() && w.pd.records[c.shard-1].GetFormation().NewestLoss() <= c.at.GetGeneration() {
+			w.fail("shard %v: store %v refuses the position %v, although nothing was trimmed or lost", c.shard, n.id, c.at)
+		}
+		c.at, c.store = nil, n
+	}
+}
+
+func (c *consumer) checkPage(n *node, page *kvpb.FeedPageResponse) {
+	w, x := c.world, c.world.checker
+	h, end := x.historyIn(c.shard, page.Reached.Generation), x.sequence(c.shard, page.Reached.Version)
+	hasLed := slices.ContainsFunc(slices.Collect(maps.Values(h.leaders)), func(p ident.PeerID) bool { return p.Store() == n.id })
+	switch {
+	case !hasLed && w.shape.replicas > 1:
+		w.fail("shard %v: store %v serves a page and has never led (F6)", c.shard, n.id)
+	case end > uint64(len(h.effects)):
+		w.fail("shard %v: a page reaches sequence %d of %d", c.shard, end, len(h.effects))
+	case c.at == nil:
+		c.seen, c.state = slices.Clone(h.effects[:end]), stateAfter(h.effects[:end])
+	case c.at.Generation != page.Reached.Generation && !slices.EqualFunc(c.seen, h.effects[:min(len(c.seen), len(h.effects))], sameEffect):
+		w.fail("shard %v: generation %d serves the position %v, and has lost changes before it", c.shard, page.Reached.Generation, c.at)
+	default:
+		c.takeChanges(h, page.Changes)
+		if uint64(len(c.seen)) != end {
+			w.fail("shard %v: a page reaches sequence %d, and its changes end at %d", c.shard, end, len(c.seen))
+		}
+	}
+}
+
+func (c *consumer) takeChanges(h *history, changes []byte) {
+	w := c.world
+	var change keys.Change
+	for rest := (keys.Page{Bytes: changes}); len(rest.Bytes) > 0; {
+		err, due := rest.Next(&change), uint64(len(c.seen)+1)
+		if got := w.checker.sequence(c.shard, rest.Version); err != nil || got != due || h.at(due) == nil {
+			w.fail("shard %v: a consumer gets sequence %d instead of %d (%v)", c.shard, got, due, err)
+			return
+		}
+		want := h.at(due)
+		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
+		if change.Length > keys.MaxChangeValue && change.Length == len(want.value) {
+			got.value = want.value // a router would read it
+		}
+		if !sameEffect(got, *want) {
+			w.fail("shard %v: the change at sequence %d is %v, and the effect was %v", c.shard, due, &got, want)
+		}
+		c.seen = append(c.seen, got)
+		got.applyTo(c.state)
+	}
+}
+
+func sameEffect(a, b effect) bool {
+	return a.key == b.key && a.value == b.value && a.deleted == b.deleted && a.expiry == b.expiry
+}
+
+func (e *effect) applyTo(state map[string]string) {
+	if state[e.key] = e.value; e.deleted {
+		delete(state, e.key)
+	}
+}
+
+func stateAfter(effects []effect) map[string]string {
+	state := map[string]string{}
+	for i := range effects {
+		effects[i].applyTo(state)
+	}
+	return state
+}
+
+// caughtUp reports whether the consumer's start state and changes add up to the shard's state.
+func (c *consumer) caughtUp() bool {
+	all := c.world.checker.history(c.shard).effects
+	return c.at != nil && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
+}
+
+// checkConsumers runs after the last fault.
+func (w *World) checkConsumers() {
+	for _, c := range w.consumers {
+		if w.releases.level >= level.Watch && !w.poll(settleTimeout, c.caughtUp) {
+			w.fail("a consumer of shard %v is at sequence %d, %v after the last fault", c.shard, len(c.seen), settleTimeout)
+		}
+	}
+}
+
+func (w *World) pauseConsumers(paused bool) {
+	for _, c := range w.consumers {
+		c.paused = paused
+	}
+}
+
+// withConsumers adds consumers to a scenario, or replaces it with one about them.
+func (w *World) withConsumers(p scenario) scenario {
+	if !w.watched() {
+		return p
+	}
+	if w.releases.level >= level.Watch && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
+		switch {
+		case w.quorumLoss() && w.odds(0.7):
+			p = scenario{name: "two recoveries", act: twoRecoveries}
+		case w.trims() && w.odds(0.5):
+			p = scenario{name: "trimmed history", act: trimmedHistory, chaos: true}
+		case w.shape.quiesceAfter > 0 && !w.trims() && w.odds(0.5):
+			p = scenario{name: "quiesced leader cut off", act: quiescedLeaderCutOff}
+		}
+	}
+	act := p.act
+	p.name += ", watched"
+	p.act = func(w *World) {
+		w.startConsumers()
+		if act != nil {
+			act(w)
+		}
+	}
+	return p
+}
+
+// twoRecoveries loses changes that consumers have seen in a power failure. They return only after
+// a second recovery, which loses nothing.
+func twoRecoveries(w *World) {
+	w.focusClients()
+	w.advance(w.between(300*millisecond, 500*millisecond))
+	w.pauseConsumers(true)
+	for round := range 1 + w.rng.IntN(2) {
+		generation := w.pd.generation(targetShard)
+		for _, m := range w.shape.members[targetShard-1] {
+			n := w.nodes[m]
+			if round == 0 {
+				n.machineCrash()
+			} else {
+				n.crash()
+				n.loseLog()
+			}
+			w.after(w.between(5*millisecond, 50*millisecond), n.start)
+		}
+		w.poll(recoveryTimeout, func() bool { return w.pd.generation(targetShard) > generation && w.leader(targetShard) != nil })
+		w.advance(w.between(200*millisecond, 400*millisecond))
+	}
+	w.pauseConsumers(false)
+	w.spreadClients()
+	w.advance(200 * millisecond)
+}
+
+// trimmedHistory pauses one consumer for about as long as the history lasts. Another keeps the
+// shard recording.
+func trimmedHistory(w *World) {
+	w.focusClients()
+	for range 3 {
+		w.advance(200 * millisecond)
+		w.consumers[0].paused = true
+		w.advance(w.between(200*millisecond, 700*millisecond))
+		w.consumers[0].paused = false
+	}
+	w.spreadClients()
+}
+
+// quiescedLeaderCutOff checks F7: pages let a group stay quiesced, and do not wait at a leader that
+// is cut off.
+func quiescedLeaderCutOff(w *World) {
+	defer func() { w.clientsPaused = false; w.pauseConsumers(false) }()
+	c := w.consumers[0]
+	w.clientsPaused = true
+	if w.advance(300 * millisecond); !w.poll(second, c.caughtUp) {
+		return
+	}
+	w.pauseConsumers(true)
+	const tries = 4 // an expiry may wake the group too
+	for try := 1; ; try++ {
+		leader := w.quiescedLeader()
+		if leader == nil {
+			return
+		}
+		h, waits := w.checker.history(targetShard), true
+		end := &kvpb.FeedPosition{Generation: c.at.Generation, Version: c.at.Version + uint64(len(h.effects)-len(c.seen))}
+		w.askPage(leader, targetShard, &kvpb.FeedPageRequest{After: end, WaitMs: 30_000}, func(*kvpb.Response) { waits = false })
+		if !w.until(2*tick, func() bool { return !leader.quiesced() }) {
+			w.network.isolate(leader.id)
+			if !w.until(wakeTimeout, func() bool { return !waits }) {
+				w.fail("a page still waits at store %v, %v after it was cut off", leader.id, wakeTimeout)
+			}
+			w.network.heal()
+			return
+		}
+		if try == tries {
+			w.fail("each waiting page wakes shard %v", targetShard)
+			return
+		}
+	}
+}
