@@ -44,6 +44,11 @@ func (a *admin) ListSchedulers(ctx context.Context, _ *pdpb.ListSchedulersReques
 		for _, op := range c.placing.controller.Running() {
 			running[op.By]++
 		}
+		for _, parent := range c.splitRecords() {
+			if parent.Split.EndedMs == 0 {
+				running[parent.Split.By]++
+			}
+		}
 		for _, s := range schedule.All() {
 			listed := &pdpb.Scheduler{Name: s.Name, About: s.About, Running: running[s.Name], Paused: c.paused(s.Name)}
 			if listed.Paused {
@@ -98,6 +103,9 @@ func (a *admin) Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyRespons
 			note, ok = schedule.WhyShard(c.input(), ident.ShardID(req.Shard))
 		case req.Store != 0:
 			note, ok = schedule.WhyStore(c.input(), ident.StoreID(req.Store))
+		}
+		if !ok && req.Shard != 0 {
+			return c.noShard(req.Shard)
 		}
 		if !ok {
 			return meta.Refuse("there is no such shard or store")

@@ -78,6 +78,9 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 		if found, err := c.cancelSplit(ctx, req); found {
 			return err
 		}
+		if c.shards[ident.ShardID(req.Shard)].GetSplit().Ended() {
+			return c.noShard(req.Shard)
+		}
 		op, shard := c.placing.controller.On(ident.ShardID(req.Shard)), req.Shard
 		if req.Number != 0 {
 			running := c.placing.controller.Running()

@@ -21,7 +21,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 	err := a.do(ctx, func(c *coordinator) error {
 		sh := c.placing.snapshot.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
-			return meta.Refuse("there is no shard %d", req.Shard)
+			return c.noShard(req.Shard)
 		}
 		if op := c.findByNonce(req); op != nil {
 			resp.Operator = c.described(op, sh)
@@ -29,6 +29,9 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		}
 		if other := c.placing.controller.On(sh.ID); other != nil {
 			return meta.Refuse("operation %d of %s is running for shard %v; wait for it, or `miructl op cancel %d`", other.Number, other.By, sh.ID, other.Number)
+		}
+		if sh.Split.Running {
+			return meta.Refuse("shard %v is being split; wait for that, or `miructl op cancel --shard %v`", sh.ID, sh.ID)
 		}
 		request := &pdpb.Wish{Shard: req.Shard, Action: req.Action, From: req.From, SinceMs: time.Now().UnixMilli(), Nonce: req.Nonce}
 		to, notes, err := c.targetLayout(sh, req, request)
@@ -52,6 +55,13 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		return nil
 	})
 	return resp, err
+}
+
+// noShard refuses a request that names no serving shard.
+func (c *coordinator) noShard(id uint64) error {
+	var why string
+	c.withView(func(v *cluster.View) { why = v.WhyNoShard(ident.ShardID(id)) })
+	return meta.Refuse("%s", why)
 }
 
 // findByNonce returns the operation that a retried request has already started, possibly under
@@ -160,6 +170,7 @@ func chooseLeader(pc *placement.PlanContext, sh *cluster.ShardInfo, to ident.Sto
 func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	var in schedule.Input
 	var running []*operation.Operation
+	var splits []*pdpb.PlannedMove
 	if err := a.do(ctx, func(c *coordinator) (err error) {
 		in, running = c.input(), c.placing.controller.Running()
 		in.Paused = func(name string) bool { return name != "balance" && name != "leaders" }
@@ -168,6 +179,9 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		}
 		if why := in.Snapshot.Obstacle; err == nil && why != "" { // nothing is planned, whatever would move
 			return meta.Refuse("no plan is available yet: %s", why)
+		}
+		if err == nil && req.Supposed != nil {
+			splits = plannedSplits(in) // here, because the coordinator owns the history
 		}
 		return err
 	}); err != nil {
@@ -183,6 +197,7 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 			Shard: uint64(op.Shard), By: op.By, From: op.From.String(), To: op.To.String(), Bytes: op.Bytes, Why: op.Why,
 		})
 	}
+	resp.Moves = append(resp.Moves, splits...)
 	for at := range in.Snapshot.Stores {
 		resp.Before = append(resp.Before, load(in.Snapshot, before, at))
 		resp.After = append(resp.After, load(in.Snapshot, after, at))

@@ -142,7 +142,8 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 	if got := strings.Count(audit, `"outcome":"refused"`); got != refusals {
 		t.Errorf("%d audit lines for %d refusals", got, refusals)
 	}
-	if strings.Contains(audit, "-secret") || !strings.Contains(audit, "add user ann") || !strings.Contains(audit, `"action":"RaiseLevel","outcome":"done"`) {
+	if strings.Contains(audit, "-secret") || !strings.Contains(audit, "add user ann") || !strings.Contains(audit, `"action":"RaiseLevel","outcome":"done"`) ||
+		!strings.Contains(audit, `"action":"SplitShard","outcome":"failed"`) {
 		t.Errorf("the audit log has a password, or lacks an action:\n%s", audit)
 	}
 }

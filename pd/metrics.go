@@ -16,10 +16,11 @@ import (
 type metrics struct {
 	server *Server
 
-	terms, reports, formed, sealed, refused, splits prometheus.Counter
-	instructions, reformed, operations              *prometheus.CounterVec
-	pass                                            prometheus.Histogram
-	watchers                                        prometheus.Gauge
+	terms, reports, formed, sealed, refused prometheus.Counter
+	instructions, reformed, operations      *prometheus.CounterVec
+	pass                                    prometheus.Histogram
+	watchers                                prometheus.Gauge
+	splits                                  *splitMetrics
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
 }
@@ -37,7 +38,7 @@ func newMetrics(s *Server) *metrics {
 		reports: counter("reports_total", "Reports received from stores."),
 		formed:  counter("formed_shards_total", "Shards whose first generation was formed."),
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
-		splits:  counter("splits_total", "Shards that were replaced by two children."),
+		splits:  newSplitMetrics(),
 		refused: counter("access_refusals_total", "Calls refused for lack of credentials or rights."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
@@ -83,6 +84,9 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.issues, m.actions, m.warnings, m.links, m.lost} {
 		ch <- d
 	}
+	ch <- m.splits.running
+	ch <- m.splits.remaining
+	ch <- m.splits.notices
 }
 
 // Collect implements prometheus.Collector.
@@ -114,6 +118,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.issues, len(status.Findings))
 	ch <- gauge(m.actions, actionRequired(status))
 	ch <- gauge(m.warnings, len(status.Warnings))
+	m.splits.collectGauges(ch, t, status)
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}
@@ -121,7 +126,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 
 func (m *metrics) counted() []prometheus.Collector {
 	return []prometheus.Collector{
-		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.instructions, m.operations, m.pass, m.watchers, m.refused, m.splits,
+		m.terms, m.reports, m.formed, m.sealed, m.reformed, m.instructions, m.operations, m.pass, m.watchers, m.refused,
+		m.splits.begun, m.splits.void, m.splits.ended, m.splits.seconds,
 	}
 }
 

@@ -47,6 +47,8 @@ type placing struct {
 	drains map[ident.StoreID]drain
 	// splitting says that a split is under way.
 	splitting bool
+	// history is the load that automatic splits depend on.
+	history schedule.History
 }
 
 // pendingRemoval holds the fence under which stores leave a shard. It is later than the last
@@ -214,6 +216,9 @@ func (c *coordinator) pass(ctx context.Context, now time.Time) error {
 		}
 	}
 	c.metrics.pass.Observe(time.Since(began).Seconds())
+	if err := c.splitAutomatically(ctx); err != nil {
+		return err
+	}
 	c.noteDrains(now)
 	c.updateIssues(now)
 	return nil
@@ -261,6 +266,8 @@ func (c *coordinator) input() schedule.Input {
 		Controller: c.placing.controller,
 		Paused:     func(name string) bool { return c.paused(everything) || c.paused(name) },
 		Requests:   c.adminRequests(),
+		History:    &c.placing.history,
+		MaySplit:   func(id ident.ShardID) error { return c.maySplit(id, time.Now()) },
 	}
 }
 

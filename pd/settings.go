@@ -38,6 +38,9 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	resp := &pdpb.SetConfigResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
+		if err := checkConfirmed(req); err != nil {
+			return err
+		}
 		before := c.placing.rules
 		err := c.updateConfig(ctx, func(s *pdpb.Steering) (err error) {
 			s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)

@@ -107,6 +107,7 @@ func (c *coordinator) logSplit(was, is *metapb.Shard) {
 	if split.GetState() == was.Split.GetState() {
 		return
 	}
+	c.metrics.splits.count(split, time.Now())
 	log := c.log.With("number", split.Operation, "shard", is.Id, "children", split.ChildIDs())
 	switch split.State {
 	case metapb.SplitState_SPLIT_STATE_BUILDING:
@@ -115,7 +116,6 @@ func (c *coordinator) logSplit(was, is *metapb.Shard) {
 	case metapb.SplitState_SPLIT_STATE_READY:
 		log.Info("split ready: all stores have copied the shard")
 	case metapb.SplitState_SPLIT_STATE_ENDED:
-		c.metrics.splits.Inc()
 		log.Info("a shard has split, and its children serve", "at", split.EndIndex)
 	default:
 		outcome := splitOutcome(split)

@@ -17,13 +17,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// splitConsequence is what a split changes for applications.
-const splitConsequence = "an atomic batch or MSETNX fails with CROSS_SHARD if its keys end up in different shards; " +
-	"only keys with the same {hash tag} are sure to stay together"
-
 // SplitShard implements pdpb.PlacementServer.
 func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
-	resp := &pdpb.SplitShardResponse{Consequence: splitConsequence}
+	resp := &pdpb.SplitShardResponse{Consequence: pdpb.SplitConsequence}
 	err := a.do(ctx, func(c *coordinator) error {
 		if c.stale { // an earlier try may have been written
 			if err := c.loadRecords(ctx); err != nil {
@@ -55,7 +51,7 @@ func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRe
 		c.withView(func(v *cluster.View) { record = v.BeginSplit(id, 0, origin, now).Parent })
 		return record, nil
 	case !req.Confirmed:
-		return nil, meta.Refuse("the split of shard %v needs a confirmation: %s", id, splitConsequence)
+		return nil, meta.Refuse("the split of shard %v needs a confirmation. %s", id, pdpb.SplitConsequence)
 	}
 	return c.beginSplit(ctx, id, origin)
 }
@@ -66,9 +62,16 @@ func splitStatement(parent *metapb.Shard) []string {
 		fmt.Sprintf("shard %d is replaced by two shards on the same stores, with the hashes %s and %s",
 			parent.Id, hashesInWords(split.Children[0].Range), hashesInWords(split.Children[1].Range)),
 		fmt.Sprintf("each store copies %s in the background, and needs that much more disk space until the split is done", humanize.IBytes(split.Bytes)),
+		fmt.Sprintf("that takes at least %v at the default --snapshot-bytes-per-second", copyTime(split.Bytes)),
 		"the shard serves meanwhile, and its requests wait for a moment at the end",
 		"the split can be cancelled until then, and cannot be undone afterwards",
 	}
+}
+
+// copyTime is a lower bound for a store with default flags. Stores do not report their limit.
+func copyTime(bytes uint64) time.Duration {
+	const bytesPerSecond = 64 << 20
+	return time.Duration(max(1, bytes/bytesPerSecond)) * time.Second
 }
 
 func hashesInWords(r *metapb.HashRange) string { return fmt.Sprintf("%08x-%08x", r.First, r.Last) }

@@ -71,6 +71,16 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot forward published messages to another router"
+      - alert: MiruvorSplitsNeedStores
+        expr: max(miruvor_pd_split_notices{kind="split_needs_stores"}) > 0
+        for: 1h
+        annotations:
+          summary: "shards should split, but their stores have no room: run miructl cluster health, and add stores"
+      - alert: MiruvorSplitsFail
+        expr: sum(increase(miruvor_pd_splits_void_total{reason!="cancelled"}[6h])) > 2.5
+        for: 1m
+        annotations:
+          summary: "splits are given up repeatedly: miructl op history names the causes"
       - alert: MiruvorRouterTurnsAway
         expr: sum by (instance, cause) (rate(miruvor_router_turned_away_total[1m])) > 1
         for: 2m

@@ -87,7 +87,7 @@ func (v *View) afterBuilding(sh *shard, now time.Time) *metapb.Shard {
 		return voided(sh.record, why, now)
 	}
 	if v.fencedOff(sh) {
-		return voided(sh.record, "a newer placement driver has instructed the shard", now)
+		return voided(sh.record, voidFailover, now)
 	}
 	if why := v.whyCopiesDiffer(sh); why != "" {
 		next := voided(sh.record, why, now)
@@ -114,7 +114,7 @@ func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	reason := sh.record.Split.CancelReason
 	if v.fencedOff(sh) {
 		if reason == "" {
-			reason = "a newer placement driver has instructed the shard"
+			reason = voidFailover
 		}
 		return voided(sh.record, reason, now)
 	}
@@ -144,19 +144,19 @@ func (v *View) whyGivenUp(sh *shard, now time.Time) string {
 		s, r := v.stores[id], v.splitReport(sh, id)
 		switch {
 		case s == nil || v.gone(s, now):
-			return fmt.Sprintf("store %v is gone, and repair comes first", id)
+			return fmt.Sprintf("store %v %s", id, voidStoreGone)
 		case r.GetStage() == pdpb.SplitStage_SPLIT_STAGE_FAILED:
-			return fmt.Sprintf("store %v has no copy: %s", id, printable(r.Reason))
+			return fmt.Sprintf("store %v %s: %s", id, voidCopyLost, printable(r.Reason))
 		case diskUse(s.stats, 0) > v.splitLimits.diskStop():
-			return fmt.Sprintf("the disk of store %v has passed placement.disk-stop", id)
+			return fmt.Sprintf("the disk of store %v %s", id, voidDisk)
 		}
 	}
 	if lv := &sh.leaderView; lv.conf.generation == sh.record.Generation && !joint(lv.peers) && !sh.votersAreStores() {
-		return "the shard's members have changed"
+		return voidMembers
 	}
 	if v.stalled(sh, now) {
 		_, waits := v.pendingStep(sh, now)
-		return fmt.Sprintf("no progress for %s: %s", inWords(splitStallTime), waits)
+		return fmt.Sprintf("%s %s: %s", voidStalled, inWords(splitStallTime), waits)
 	}
 	return ""
 }

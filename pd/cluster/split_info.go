@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -33,7 +34,7 @@ func (v *View) splitInfo(sh *shard) SplitInfo {
 		info.Failure = split.CancelReason
 		info.Diverged = split.Diverged
 	}
-	if parent := v.shards[ident.ShardID(sh.record.Parent)]; parent != nil {
+	if parent := v.anyShard(ident.ShardID(sh.record.Parent)); parent != nil {
 		info.ParentBytes = parent.record.GetSplit().GetBytes()
 		info.SiblingBytes = v.childBytes(parent, sh)
 	}
@@ -43,7 +44,7 @@ func (v *View) splitInfo(sh *shard) SplitInfo {
 // childBytes sums the sizes of the shards that serve the range of a parent, apart from one child.
 func (v *View) childBytes(parent, except *shard) (bytes uint64) {
 	for _, c := range parent.record.GetSplit().GetChildren() {
-		switch child := v.shards[ident.ShardID(c.Shard)]; {
+		switch child := v.anyShard(ident.ShardID(c.Shard)); {
 		case child == nil, child == except:
 		case child.record.GetSplit().Ended():
 			bytes += v.childBytes(child, nil)
@@ -54,4 +55,25 @@ func (v *View) childBytes(parent, except *shard) (bytes uint64) {
 		}
 	}
 	return bytes
+}
+
+// SplitBacklog counts the splits under way, and the bytes that they have yet to copy.
+func (v *View) SplitBacklog(now time.Time) (running int, bytes uint64) {
+	for id := range v.splits {
+		p := v.SplitProgress(id, now)
+		bytes += p.BytesTotal - min(p.BytesDone, p.BytesTotal)
+	}
+	return len(v.splits), bytes
+}
+
+// WhyNoShard explains an ID that names no serving shard.
+func (v *View) WhyNoShard(id ident.ShardID) string {
+	switch sh := v.dormant[id]; {
+	case sh == nil:
+		return fmt.Sprintf("there is no shard %v; `miructl shard ls` lists them", id)
+	case sh.record.Split.Ended():
+		return fmt.Sprintf("shard %v has split into %s; `miructl shard ls` lists the shards that serve", id, childrenInWords(sh.record.Split))
+	default:
+		return fmt.Sprintf("shard %v has never served: it belongs to a split of shard %d that is running or was given up", id, sh.record.Parent)
+	}
 }

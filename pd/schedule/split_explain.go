@@ -131,7 +131,7 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	case !sp.Rules.SplitAuto:
 		return notice(pdpb.NoticeSplitOff, "split.auto is off", "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
 	case full:
-		return notice(pdpb.NoticeSplitNeedsStores, fmt.Sprintf("store %v: %s", room.Store, room.Why), "add stores")
+		return notice(pdpb.NoticeSplitNeedsStores, fmt.Sprintf("store %v has no room (%s)", room.Store, room.Why), "add stores")
 	case sp.scanObstacle() != "":
 		return notice(pdpb.NoticeSplitUnderScans, sp.scanObstacle(), "give the scans a prefix with a whole {tag}, or accept the cost: "+byHand)
 	case sh.Split.Failures >= failuresShown:

@@ -1,0 +1,46 @@
+package pd
+
+import (
+	"context"
+	"errors"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/pd/operation"
+	"github.com/miruvor/miruvor/pd/placement"
+	"github.com/miruvor/miruvor/pd/schedule"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// splitAutomatically begins the splits that the scheduler wants. It observes the load even while
+// split.auto is off, so that turning it on needs no waiting, and sees the last day's scans.
+func (c *coordinator) splitAutomatically(ctx context.Context) error {
+	c.placing.history.Observe(c.placing.snapshot, c.placing.rules)
+	for _, s := range schedule.Splits(c.input()) {
+		_, err := c.beginSplit(ctx, s.Shard, cluster.SplitOrigin{By: schedule.SplitScheduler, Why: s.Why})
+		if err != nil && !errors.As(err, new(meta.Refusal)) { // a report came in between: the next pass decides again
+			return err
+		}
+	}
+	return nil
+}
+
+// checkConfirmed refuses to turn automatic splits on for a client that has not shown the
+// consequence (S28).
+func checkConfirmed(req *pdpb.SetConfigRequest) error {
+	if req.Name == placement.SplitAutoSetting && req.Value == "on" && !req.Confirmed {
+		return meta.Refuse("split.auto=on needs a confirmation, which the miructl of this release asks for. %s", pdpb.SplitConsequence)
+	}
+	return nil
+}
+
+// plannedSplits lists the automatic splits that are due, for the preview of a setting.
+func plannedSplits(in schedule.Input) (moves []*pdpb.PlannedMove) {
+	for _, s := range schedule.DueSplits(in) {
+		sh := in.Snapshot.Shard(s.Shard)
+		moves = append(moves, &pdpb.PlannedMove{
+			Shard: uint64(s.Shard), By: schedule.SplitScheduler, From: operation.Of(sh).String(), To: "two shards", Bytes: sh.Bytes, Why: s.Why,
+		})
+	}
+	return moves
+}
