@@ -86,6 +86,7 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 
 	s.IntVar(&c.Callers, "callers", 64, "number of concurrent callers")
 	s.Float64Var(&c.Rate, "rate", 0, "`operations` due per second; 0 is a closed loop")
+	s.DurationVar(&c.Interval, "interval", 0, "time between two points of the plots (default a sixtieth of --duration, at most 10s)")
 	s.DurationVar(&c.Warmup, "warmup", 2*time.Second, "how long the load runs before it is measured")
 	s.DurationVar(&c.Duration, "duration", 10*time.Second, "how long it is measured")
 	s.DurationVar(&c.Timeout, "timeout", 10*time.Second, "timeout of one operation")

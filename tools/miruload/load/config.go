@@ -43,6 +43,9 @@ type Config struct {
 	Rate float64
 	// Warmup passes before anything is counted. Default 2 s; negative is none.
 	Warmup time.Duration
+	// Interval is the time between two points of the timeline. Unless it is positive, it follows
+	// from Duration.
+	Interval time.Duration
 	// Duration is the measured window. Default 10 s.
 	Duration time.Duration
 	// Timeout bounds one operation. Default 10 s.

@@ -49,6 +49,9 @@ func (m *measurement) watch(ctx context.Context) error {
 		return fmt.Errorf("measure the servers: %w", err)
 	}
 	every := min(max(m.load.config.Duration/intervals, minInterval), maxInterval)
+	if asked := m.load.config.Interval; asked > 0 {
+		every = max(asked, minInterval)
+	}
 	for at := m.begin.Add(every); ; at = at.Add(every) {
 		if m.end.Sub(at) < every/2 {
 			at = m.end
