@@ -89,13 +89,15 @@ func (c *cluster) routes(ctx context.Context) ([]*pdpb.Route, error) {
 		return nil, err
 	}
 	var routes []*pdpb.Route
+	var covered uint64
 	for _, s := range list.Shards {
 		if len(s.GetRoute().GetPeers()) > 0 {
 			routes = append(routes, s.Route)
+			covered += hashes(s.Route)
 		}
 	}
-	if len(routes) != c.config.Shards {
-		return nil, fmt.Errorf("the placement driver knows the replicas of %d of %s", len(routes), plural.Of(c.config.Shards, "shard"))
+	if covered != 1<<32 {
+		return nil, fmt.Errorf("the placement driver knows the replicas of %s, which do not cover all hashes once", plural.Of(len(routes), "shard"))
 	}
 	return routes, nil
 }

@@ -32,6 +32,9 @@ func Run(ctx context.Context, c Config) error {
 			next = n % len(c.Faults)
 		}
 		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: faultNamed(c.Faults[next]).do}
+		if c.Splits {
+			round.fault = besideSplits(round.fault)
+		}
 		if err := round.run(ctx, r); err != nil {
 			if ctx.Err() == nil {
 				cluster.showLogs()
@@ -45,6 +48,13 @@ func Run(ctx context.Context, c Config) error {
 		if sum[protocol].Acknowledged == 0 {
 			return fmt.Errorf("no write by %s was acknowledged in %s, so the protocol was not tested", protocol, plural.Of(c.Rounds, "round"))
 		}
+	}
+	if c.Splits {
+		splits, err := cluster.countSplits(ctx)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(c.Out, "%s ended\n", plural.Of(splits, "split"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum)) {
 		fmt.Fprintf(c.Out, "by %s: %v\n", name, counts{name: sum[name]}.all())

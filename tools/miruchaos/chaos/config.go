@@ -19,6 +19,7 @@ type Config struct {
 	Rounds         int
 	Faults         []string
 	InOrder        bool          // the faults take turns and are not drawn
+	Splits         bool          // shards split beside every fault
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
 	Protocols      []string      // that the callers use
@@ -48,6 +49,10 @@ func (c *Config) Validate() error {
 		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
 	case c.has(ofLinks) && c.Stores < replicas:
 		return errors.New("a broken link leaves no majority in this cluster: use at least 3 stores")
+	case c.Splits && c.Shards >= mostShards:
+		return fmt.Errorf("--splits ends at %d shards: begin with fewer --shards", mostShards)
+	case c.Splits && slices.Contains(c.Faults, "damaged-table"):
+		return errors.New("--faults damaged-table needs a shard that stays: leave out --splits")
 	case slices.Contains(c.Faults, "log-gap") && c.WALSync == "always":
 		return errors.New("--faults log-gap needs unsynced commits: use --wal-sync=interval or never")
 	}

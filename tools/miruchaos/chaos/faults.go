@@ -40,6 +40,7 @@ var faults = []namedFault{
 	{"alone", ofProcesses, alone},
 	{"machine", ofProcesses, machine},
 	{"transfer", ofProcesses, transfer},
+	{"split", ofProcesses, split},
 	{"router", ofProcesses, router},
 	{"last-word", ofProcesses, lastWord},
 	{"amnesia", ofProcesses, amnesia},
@@ -174,10 +175,18 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		return "", err
 	}
 	defer pd.Close()
+	var routes []*pdpb.Route
+	err = await(ctx, mendTakes, func(ctx context.Context) (err error) {
+		routes, err = c.routes(ctx)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
 	handed := 0
 	for end := time.Now().Add(time.Duration(500+r.IntN(1500)) * time.Millisecond); time.Now().Before(end); {
 		_, err := pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{
-			Shard: uint64(1 + r.IntN(c.config.Shards)), Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
+			Shard: routes[r.IntN(len(routes))].Shard, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
 		})
 		if err == nil { // otherwise it is already moving, or has no eligible target
 			handed++

@@ -72,12 +72,13 @@ func (c *cluster) expectIssueAbout(ctx context.Context, words string) error {
 // no process or link.
 func (c *cluster) awaitRecovery(ctx context.Context) error {
 	return c.expectStatus(ctx, "the cluster has not recovered", func(s *pdpb.ClusterStatusResponse) error {
-		complete := int(s.StoresUp) >= len(c.stores) && int(s.ShardsFullyReplicated) >= c.config.Shards && len(s.Routers) > 0
+		shards := max(c.config.Shards, int(s.ShardsTotal))
+		complete := int(s.StoresUp) >= len(c.stores) && int(s.ShardsFullyReplicated) >= shards && len(s.Routers) > 0
 		if complete && len(issuesOf(s)) == 0 {
 			return nil
 		}
 		return fmt.Errorf("%d of %s up, %d of %s fully replicated, %s known; %q",
-			s.StoresUp, plural.Of(len(c.stores), "store"), s.ShardsFullyReplicated, plural.Of(c.config.Shards, "shard"), plural.Of(len(s.Routers), "router"), s.Findings)
+			s.StoresUp, plural.Of(len(c.stores), "store"), s.ShardsFullyReplicated, plural.Of(shards, "shard"), plural.Of(len(s.Routers), "router"), s.Findings)
 	})
 }
 

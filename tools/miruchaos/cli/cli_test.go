@@ -21,7 +21,7 @@ func miruchaos(ctx context.Context, args ...string) (code int, out, errOut strin
 func TestBadCommandLinesStartNothing(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--rounds=0", "--rounds 0: at least one"},
-		{"--faults=flood", "--faults flood: there are kill, pause, alone, machine, transfer, router, last-word, amnesia, blackout"},
+		{"--faults=flood", "--faults flood: there are kill, pause, alone, machine, transfer, split, router, last-word, amnesia, blackout"},
 		{"--protocols=gopher", "--protocols gopher: there are grpc, redis, http"},
 		{"--doors=gopher", "gopher: there are grpc, redis, http"},
 		{"--protocols=", "--protocols: name at least one"},
@@ -56,6 +56,18 @@ func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
 		rounds = more
 	}
 	code, out, said := miruchaos(t.Context(), "--bin", bin, "--rounds", rounds)
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
+// The short form of make split-faults.
+func TestEndToEndSplitsBesideFaultsLoseNothing(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	code, out, said := miruchaos(t.Context(), "--bin", bin, "--shards=1", "--splits",
+		"--in-order", "--faults=split,kill,machine,blackout", "--rounds=4")
 	t.Log(out)
 	expectSuccess(t, code, said)
 }

@@ -60,6 +60,7 @@ func newRoot(began *bool) *cobra.Command {
 	f.IntVar(&c.Shards, "shards", 16, "`number` of shards")
 	f.StringSliceVar(&c.Faults, "faults", chaos.DefaultFaults(), "faults to inject, out of "+strings.Join(chaos.AllFaults(), ", "))
 	f.BoolVar(&c.InOrder, "in-order", false, "take the faults in turn instead of at random")
+	f.BoolVar(&c.Splits, "splits", false, "split shards beside every fault")
 	f.StringVar(&c.RaftLog, "raft-log", "memory", "where stores keep the Raft log: memory or disk")
 	f.StringVar(&c.WALSync, "wal-sync", "interval", "`when` stores sync applied state: always, interval or never")
 	f.StringSliceVar(&c.Protocols, "protocols", protocols.All(), "client protocols to test")

@@ -1,0 +1,143 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// mostShards ends the splitting, so that long runs stay within the stores' replica limit.
+	mostShards = 64
+	// splitsPerRound bounds the splits that begin beside one fault.
+	splitsPerRound = 3
+	// cancelEvery is the share of these that is cancelled at a random moment.
+	cancelEvery = 5
+)
+
+// split splits one shard and waits for its children. Clients must not notice.
+func split(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	pd, err := c.placement()
+	if err != nil {
+		return "", err
+	}
+	defer pd.Close()
+	var parent uint64
+	err = c.expect(ctx, "no shard could be split", func(ctx context.Context) error {
+		parent, err = c.beginSplit(ctx, pd, r)
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	if parent == 0 {
+		return fmt.Sprintf("split nothing, because there are %d shards", mostShards), nil
+	}
+	return fmt.Sprint("split shard ", parent), c.expect(ctx, "the split did not end", func(ctx context.Context) error {
+		routes, err := c.routes(ctx)
+		if slices.ContainsFunc(routes, func(route *pdpb.Route) bool { return route.Shard == parent }) {
+			return fmt.Errorf("shard %d still serves", parent)
+		}
+		return err
+	})
+}
+
+// beginSplit asks for the split of a shard with the widest range, which has most of the callers'
+// keys. It returns that shard, or zero if there are enough shards.
+func (c *cluster) beginSplit(ctx context.Context, pd *pdclient.Client, r *rand.Rand) (uint64, error) {
+	routes, err := c.routes(ctx)
+	if err != nil || len(routes) >= mostShards {
+		return 0, err
+	}
+	r.Shuffle(len(routes), func(i, j int) { routes[i], routes[j] = routes[j], routes[i] })
+	widest := routes[0]
+	for _, route := range routes {
+		if hashes(route) > hashes(widest) {
+			widest = route
+		}
+	}
+	_, err = pd.Placement().SplitShard(ctx, &pdpb.SplitShardRequest{Shard: widest.Shard, Confirmed: true})
+	return widest.Shard, err
+}
+
+func hashes(route *pdpb.Route) uint64 {
+	return uint64(route.Range.GetLast()-route.Range.GetFirst()) + 1
+}
+
+// besideSplits lets a fault hit splits at a random step. Afterwards each of them must end or be
+// given up.
+func besideSplits(do fault) fault {
+	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+		pd, err := c.placement()
+		if err != nil {
+			return "", err
+		}
+		defer pd.Close()
+		splitting, stop := context.WithCancel(ctx)
+		source := rand.New(rand.NewPCG(r.Uint64(), 0))
+		begun := make(chan int)
+		go func() { begun <- c.keepSplitting(splitting, pd, source) }()
+		sleepRandom(r, 0, 1000)
+		said, err := do(ctx, c, r)
+		stop()
+		said += ", beside " + plural.Of(<-begun, "split")
+		if err != nil {
+			return said, err
+		}
+		return said, c.expect(ctx, "a split is stuck", func(ctx context.Context) error { return noSplitRuns(ctx, pd) })
+	}
+}
+
+// keepSplitting begins one split after another and returns their number. Refusals are expected:
+// the placement driver may be down, or the shard busy.
+func (c *cluster) keepSplitting(ctx context.Context, pd *pdclient.Client, r *rand.Rand) (begun int) {
+	for begun < splitsPerRound && ctx.Err() == nil {
+		parent, err := c.beginSplit(ctx, pd, r)
+		sleepRandom(r, 20, 400)
+		if err != nil || parent == 0 {
+			continue
+		}
+		begun++
+		if r.IntN(cancelEvery) == 0 {
+			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent}) // it may have ended
+		}
+		_ = await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) }) // the fault may hold it up
+	}
+	return begun
+}
+
+func noSplitRuns(ctx context.Context, pd *pdclient.Client) error {
+	list, err := pd.ListShards(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range list.Shards {
+		if s.Split != nil {
+			return fmt.Errorf("the split of shard %d waits for %s", s.Shard.GetId(), s.Split.Waits)
+		}
+	}
+	return nil
+}
+
+// countSplits returns how many splits have ended. None is an error, because nothing was tested.
+func (c *cluster) countSplits(ctx context.Context) (int, error) {
+	var routes []*pdpb.Route
+	err := await(ctx, mendTakes, func(ctx context.Context) (err error) {
+		routes, err = c.routes(ctx)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	if len(routes) == c.config.Shards {
+		return 0, errors.New("no split has ended, so splits were not tested")
+	}
+	return len(routes) - c.config.Shards, nil
+}
