@@ -165,7 +165,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit grow two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) ./...
@@ -201,6 +201,12 @@ memory-limit: build ## Load stores of 512 MiB each for MEMORY_TIME (10m), in cgr
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_MEMORY_TIME=$(MEMORY_TIME) E2E_MEMORY_FLAGS='$(BENCH_FLAGS)' \
 		$(GO) test -count=1 -v -timeout 0 -run MemoryLimit ./tools/e2e
 
+grow: GROW_KEYS ?= 10000000
+grow: build ## Split one shard of GROW_KEYS (10 million) keys into 16 under load (plots: bench/grow.html), and time the write pause.
+	@mkdir -p bench
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_GROW_KEYS=$(GROW_KEYS) E2E_GROW_FLAGS='--html=$(CURDIR)/bench/grow.html $(BENCH_FLAGS)' \
+		$(GO) test -count=1 -v -timeout 0 -run 'OneShardGrows|SplitsPauseWrites' ./tools/e2e
+
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
 	set -e; for commit in $(BEFORE); do \
 		before=$$(scripts/build-commit $$commit); \
@@ -224,7 +230,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: sim soak mutants chaos chaos-mutants link-faults power-cuts disk-faults
+.PHONY: sim soak mutants chaos chaos-mutants split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -242,6 +248,12 @@ chaos: build ## Run a real cluster under ROUNDS (200) faults and check lineariza
 
 chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cluster.
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
+
+split-faults: ROUNDS = 30
+split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.
+	bin/miruchaos --splits --shards 1 --rounds $(ROUNDS)
+	bin/miruchaos --splits --shards 1 --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes
+	bin/miruchaos --splits --shards 1 --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes --raft-log disk
 
 link-faults: ROUNDS = 30
 link-faults: build ## Break links and hang processes ROUNDS (30) times; cluster health must name each fault.

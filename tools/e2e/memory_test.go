@@ -114,7 +114,11 @@ func (p *process) heldBytes() int64 {
 	if err != nil {
 		p.t.Fatalf("%s: %v", p.spec.Name, err)
 	}
-	held := samples[0].RSSBytes
+	return samples[0].RSSBytes + p.logBytes()
+}
+
+// logBytes is the size of a store's Raft log files.
+func (p *process) logBytes() (held int64) {
 	files, _ := os.ReadDir(p.logDir)
 	for _, f := range files {
 		if info, err := f.Info(); err == nil {

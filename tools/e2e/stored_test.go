@@ -16,7 +16,7 @@ import (
 const fewReplicas = "--max-replicas=12"
 
 // Data that earlier builds stored opens whole on every replica, takes writes,
-// and survives a restart, the raise of the feature level and a crash.
+// and survives a restart, the raise of the feature level, a split and a crash.
 func TestEndToEndStoredDataOpens(t *testing.T) {
 	for _, dir := range storedBuilds(t) {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
@@ -38,6 +38,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.expectSamples(want)
 
 			c.raiseFeatureLevel()
+			c.split(c.shardList()[0].ID, 2*time.Minute)
 			c.writeLaterSamples("raised")
 			want = c.addSamples(want, "raised")
 			killAll(c.all()...)

@@ -92,7 +92,7 @@ func (p *process) listenOn(host string) {
 }
 
 // ageData leaves the traces of a long life: table files and write-ahead logs,
-// moved replicas, a drained store, a changed setting, a user, and keys about to expire.
+// a split, moved replicas, a drained store, a changed setting, a user, and keys about to expire.
 // Store 1 gets its replicas back after keys that it once held were deleted.
 func (c *cluster) ageData() {
 	c.t.Helper()
@@ -105,6 +105,9 @@ func (c *cluster) ageData() {
 	c.writeSamples("first")
 	c.writeLaterSamples("first")
 	c.writeSamples("doomed")
+	if c.featureLevel().Level >= 4 {
+		c.split(1, 2*time.Minute)
+	}
 	c.terminate()
 	c.startAgain()
 	c.drainFully(1)

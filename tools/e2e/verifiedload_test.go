@@ -17,6 +17,12 @@ type verifiedLoad struct {
 
 func (c *cluster) beginVerifiedLoad(flags ...string) *verifiedLoad {
 	c.t.Helper()
+	return c.beginVerifiedLoadWithin(time.Minute, flags...)
+}
+
+// beginVerifiedLoadWithin waits so long for the load to write its keys.
+func (c *cluster) beginVerifiedLoadWithin(fillTime time.Duration, flags ...string) *verifiedLoad {
+	c.t.Helper()
 	dir := c.t.TempDir()
 	l := &verifiedLoad{resultFile: filepath.Join(dir, "result.json")}
 	l.process = &process{t: c.t, spec: proc.Spec{
@@ -29,7 +35,7 @@ func (c *cluster) beginVerifiedLoad(flags ...string) *verifiedLoad {
 	}}
 	l.spec.Args = append(l.spec.Args, flags...)
 	l.start()
-	eventually(c.t, time.Minute, "the load to begin", func() error {
+	eventually(c.t, fillTime, "the load to begin", func() error {
 		if said := proc.Tail(l.spec.Log, 5); !strings.Contains(said, "filled with") {
 			return errors.New(said)
 		}
