@@ -124,6 +124,9 @@ func (v *View) checkSplitStore(sh *shard, s *store, now time.Time) error {
 	if !v.present(s, now) {
 		return errors.New("one of its stores is not connected")
 	}
+	if s.record.State == metapb.StoreState_STORE_STATE_DRAINING {
+		return fmt.Errorf("store %v is being drained, which the split would hold up; try again when the shard has left it", s.id())
+	}
 	for _, other := range v.splitting() {
 		if other.record.Split.Pending() && other.mayHost(s.id()) {
 			return fmt.Errorf("store %v is copying shard %v, and copies one shard at a time; wait for operation %d",

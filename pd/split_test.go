@@ -1,0 +1,66 @@
+package pd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T) {
+	a := startOn(t, member.Client(t), Config{Name: "a", Shards: 1, InitialStores: 3})
+	waitLeads(t, a)
+	b := startOn(t, member.Client(t), Config{Name: "b"})
+	drivers := []string{a.Addr(), b.Addr()}
+	for i := range 3 {
+		s := newFakeStore(t, drivers, fmt.Sprint("dir-", i)) // it ignores the split, which stays at its first step
+		s.identity.NewestLevel = uint32(level.Newest)
+		s.run()
+	}
+	c := open(t, drivers...)
+	waitRunning(t, c, 1)
+	conn, err := grpc.NewClient(a.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	split := pdpb.NewPlacementClient(conn).SplitShard
+
+	waittest.Until(t, "a dry run succeeds", func() bool {
+		dry, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, DryRun: true})
+		return err == nil && dry.Operator.Number == 0 && strings.Contains(dry.Consequence, "CROSS_SHARD")
+	})
+	if _, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1}); !strings.Contains(fmt.Sprint(err), "needs a confirmation") {
+		t.Fatalf("without a confirmation: %v", err)
+	}
+	var op *pdpb.Operator
+	for range 2 {
+		resp, err := split(slowCall(t), &pdpb.SplitShardRequest{Shard: 1, Confirmed: true, Nonce: 5})
+		if op = resp.GetOperator(); err != nil || !slices.Equal(op.Children, []uint64{2, 3}) || op.Step != 1 {
+			t.Fatalf("began %v: %v", op, err)
+		}
+	}
+
+	a.stop(t)
+	waitLeads(t, b)
+	list, err := c.Placement().ListOperators(slowCall(t), 0)
+	if err != nil || len(list.Running) != 1 || list.Running[0].Number != op.Number {
+		t.Fatalf("after the failover: %v, %v", list, err)
+	}
+	for range 2 {
+		if err := c.Placement().CancelOperator(slowCall(t), &pdpb.CancelOperatorRequest{Number: op.Number}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	list, err = c.Placement().ListOperators(slowCall(t), 5)
+	if err != nil || len(list.Running) != 0 || len(list.History) != 1 || list.History[0].Outcome != "cancelled: by an administrator" {
+		t.Errorf("after the cancellation: %v, %v", list, err)
+	}
+}

@@ -1,0 +1,53 @@
+package keys
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A split would silently drop the records under a prefix that it does not know.
+func TestASplitKnowsEveryPrefix(t *testing.T) {
+	user := []byte("{tag}key")
+	hashed := map[string][]byte{"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user)}
+	// fsm.Machine.Inherit decides on these.
+	whole := map[string][]byte{"Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
+	for name, key := range hashed {
+		if hash, ok := HashOf(key); !ok || hash != partition.Of(user) {
+			t.Errorf("%s: hash %x, %v; want that of the user key", name, hash, ok)
+		}
+	}
+	for name, key := range whole {
+		if _, ok := HashOf(key); ok {
+			t.Errorf("%s is hashed", name)
+		}
+	}
+	names := prefixNames(t)
+	if len(names) != len(hashed)+len(whole) {
+		t.Errorf("the prefixes are %v: let HashOf or fsm.Machine.Inherit handle each, and list it here", names)
+	}
+}
+
+func prefixNames(t *testing.T) (names []string) {
+	files, _ := filepath.Glob("*.go")
+	for _, name := range files {
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(f, func(n ast.Node) bool {
+			if v, ok := n.(*ast.ValueSpec); ok && !strings.HasSuffix(name, "_test.go") {
+				if kind, ok := v.Type.(*ast.Ident); ok && kind.Name == "Prefix" {
+					names = append(names, v.Names[0].Name)
+				}
+			}
+			return true
+		})
+	}
+	return names
+}
