@@ -21,7 +21,9 @@ import (
 type rescue struct {
 	child  *metapb.Shard // the record in the instruction
 	sealed *sealedReplica
-	space  engine.Space // the parent's
+	// The parent's space and its first hash.
+	space       engine.Space
+	parentFirst uint32
 }
 
 // copyParent handles the instruction.
@@ -33,9 +35,9 @@ func (s *Store) copyParent(l *lifecycle, child *metapb.Shard) {
 	t := &rescue{child: proto.CloneOf(child), sealed: l.sealed}
 	switch {
 	case parent.running != nil:
-		t.space = parent.running.view.Space()
+		t.space, t.parentFirst = parent.running.view.Space(), parent.running.row.Range.GetFirst()
 	case parent.sealed != nil:
-		t.space = engine.Space(parent.sealed.row.Space)
+		t.space, t.parentFirst = engine.Space(parent.sealed.row.Space), parent.sealed.row.Shard.Range.GetFirst()
 	}
 	if t.space != 0 {
 		l.rescuing = true
@@ -63,7 +65,7 @@ func (t *rescue) start(a *applier) error {
 	defer parent.Close()
 	// The child is the second one if the parent's range begins before its own.
 	wanted, cut := 0, fsm.Cut(t.child.Range.GetLast())
-	if first := t.child.Range.GetFirst(); first > t.parentFirst(a.store) {
+	if first := t.child.Range.GetFirst(); first > t.parentFirst {
 		wanted, cut = 1, fsm.Cut(first-1)
 	}
 	j, err := a.export(t.space, cut, [fsm.Children]bool{wanted == 0, wanted == 1})
@@ -75,18 +77,6 @@ func (t *rescue) start(a *applier) error {
 	a.store.copier.jobs.post(j)
 	a.store.log.Warn("copying a child from its parent, because no store that answers has its state", "shard", t.id(), "parent", t.child.Parent)
 	return nil
-}
-
-// parentFirst is the first hash of the parent.
-func (t *rescue) parentFirst(s *Store) (first uint32) {
-	s.update(ident.ShardID(t.child.Parent), func(l *lifecycle) {
-		if l.running != nil {
-			first = l.running.row.Range.GetFirst()
-		} else if l.sealed != nil {
-			first = l.sealed.row.Shard.Range.GetFirst()
-		}
-	})
-	return first
 }
 
 // openParent returns a machine on the parent's space, if the child may be copied from it.

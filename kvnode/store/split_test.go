@@ -223,6 +223,36 @@ func TestAMemberWithoutACopyKeepsItsIDAndGetsASnapshot(t *testing.T) {
 	x.check(children[1])
 }
 
+func TestAChildIsCopiedFromItsEndedParent(t *testing.T) {
+	x := newSplitter(t, func(*Config) {})
+	x.prepare()
+	engine := x.stop(3)
+	x.copy(1, 2)
+	x.write(10)
+	x.start(3, engine.ProcessCrash())
+	x.eventually("store 3 has lost its copy", func() bool { return atStage(pdpb.SplitStage_SPLIT_STAGE_FAILED)(x.replica(3, 1)) })
+	x.eventually("store 3 does not lead", func() bool {
+		r := x.replica(3, 1)
+		x.stores[3].Execute(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: x.replica(1, 1).Peer, ConfIndex: 1}}})
+		return r.Leader != 0 && r.Leader != r.Peer
+	})
+	children := x.end(1, 2, 3)
+	x.stop(1)
+	x.isolate(3) // no snapshot reaches it
+	for _, child := range children {
+		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, func(r *pdpb.ReplicaReport) bool { return r.GetSealed() != nil }, 3)
+		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_CopyParent{}}, func(r *pdpb.ReplicaReport) bool { return r.Applied == child.Formation.BaseIndex }, 3)
+		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
+	}
+	x.isolate(0)
+	for _, child := range children {
+		x.check(child)
+		x.eventually("both stores have the same records", func() bool {
+			return x.replica(3, child.Id).Keys == x.replica(2, child.Id).Keys
+		})
+	}
+}
+
 func TestAChildIsCopiedFromAParentThatHasNotEndedOnlyInAForcedRecovery(t *testing.T) {
 	x := newSplitter(t, func(*Config) {})
 	x.prepare()

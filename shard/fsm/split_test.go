@@ -80,7 +80,7 @@ func splitStep(kind command.Kind, confIndex int64, fence uint64) command.Command
 	return command.Command{Kind: kind, Number: confIndex, Fence: command.Fence{Term: fence}, Value: []byte("split")}
 }
 
-func putOf(key string) command.Command {
+func plainPut(key string) command.Command {
 	return command.Command{Kind: command.Put, Key: []byte(key), Value: []byte("v")}
 }
 
@@ -90,7 +90,7 @@ func TestNothingCountsAfterTheEnd(t *testing.T) {
 	h.applyAlone(splitStep(command.EndShard, 0, 2))
 	want := h.machine.State()
 	h.now += 100
-	for _, c := range []command.Command{putOf("k"), {Kind: command.RaiseFence, Fence: command.Fence{Term: 9}}, splitStep(command.EndShard, 0, 3)} {
+	for _, c := range []command.Command{plainPut("k"), {Kind: command.RaiseFence, Fence: command.Fence{Term: 9}}, splitStep(command.EndShard, 0, 3)} {
 		if out := h.applyAlone(c); out.Refusal != effect.ShardEnded {
 			t.Errorf("kind %d: %+v", c.Kind, out)
 		}
@@ -114,7 +114,7 @@ func TestAStaleEndHasNoEffect(t *testing.T) {
 	h.applyAlone(splitStep(command.Mark, 0, 5))
 	h.applyAlone(splitStep(command.EndShard, 0, 4))
 	h.applyAlone(splitStep(command.EndShard, 1, 5))
-	if out := h.applyAlone(putOf("k")); !out.Applied {
+	if out := h.applyAlone(plainPut("k")); !out.Applied {
 		t.Errorf("the shard has ended: %+v", out)
 	}
 }
@@ -123,15 +123,15 @@ func TestVersionsContinueInAChild(t *testing.T) {
 	for _, base := range []uint64{0, versionAt(1000)} {
 		h := splitHarness(t)
 		h.machine.state.VersionBase = base
-		last := h.applyAlone(putOf("k")).Version
+		last := h.applyAlone(plainPut("k")).Version
 		h.applyAlone(splitStep(command.EndShard, 0, 0))
 		end := h.machine.State().Applied
-		h.applyAlone(putOf("late"))
+		h.applyAlone(plainPut("late"))
 		child := h.child()
 		if s := child.machine.State(); s.Applied != end || s.Generation != 10 || s.Time != h.now {
 			t.Errorf("the child begins with %+v", s)
 		}
-		if next := child.applyAlone(putOf("k")).Version; next != last+1 {
+		if next := child.applyAlone(plainPut("k")).Version; next != last+1 {
 			t.Errorf("base %d: version %d follows %d", base, next, last)
 		}
 	}
