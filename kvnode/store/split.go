@@ -99,16 +99,6 @@ func checkSplit(parent *metapb.Shard) error {
 	return nil
 }
 
-// splitOf returns the applier's split of a shard, or nil.
-func (a *applier) splitOf(id ident.ShardID) *split {
-	for _, x := range a.splits {
-		if x.id() == id {
-			return x
-		}
-	}
-	return nil
-}
-
 // addSplit makes a split the applier's, and has it reported.
 func (a *applier) addSplit(x *split) {
 	a.splits = append(a.splits, x)

@@ -210,7 +210,7 @@ type splitPace struct {
 func (v *View) stalled(sh *shard, now time.Time) bool {
 	p := &sh.pace
 	step, _ := v.pendingStep(sh, now)
-	copied, _, backlog := v.copyProgress(sh)
+	copied, backlog := v.copyProgress(sh)
 	if p.progressed.IsZero() || step > p.step {
 		p.step, p.leastBacklog, p.progressed = step, math.MaxUint64, now
 	}

@@ -85,9 +85,9 @@ func (v *View) storeStep(sh *shard, id ident.StoreID, now time.Time) (step int, 
 	return stepSwitch, ""
 }
 
-// copyProgress returns the part of the recorded size that the slowest store has copied, that size,
-// and the largest backlog.
-func (v *View) copyProgress(sh *shard) (copied, total, backlog uint64) {
+// copyProgress returns the part of the recorded size that the slowest store has copied, and the
+// largest backlog.
+func (v *View) copyProgress(sh *shard) (copied, backlog uint64) {
 	part := 1.0
 	for _, id := range storeIDs(sh.record.Stores) {
 		r := v.splitReport(sh, id)
@@ -96,8 +96,7 @@ func (v *View) copyProgress(sh *shard) (copied, total, backlog uint64) {
 		}
 		backlog = max(backlog, r.GetBacklogBytes())
 	}
-	total = sh.record.Split.Bytes
-	return uint64(part * float64(total)), total, backlog
+	return uint64(part * float64(sh.record.Split.Bytes)), backlog
 }
 
 // SplitProgress returns how far a shard's split is, nil if none is under way.
@@ -117,7 +116,7 @@ func (v *View) SplitProgress(id ident.ShardID, now time.Time) *pdpb.SplitProgres
 	if step > stepCopy {
 		return p
 	}
-	p.BytesDone, _, _ = v.copyProgress(sh)
+	p.BytesDone, _ = v.copyProgress(sh)
 	if pace := &sh.pace; !pace.firstSeen.IsZero() && now.Sub(pace.firstSeen) > time.Second && p.BytesDone > pace.firstCopied {
 		rate := float64(p.BytesDone-pace.firstCopied) / now.Sub(pace.firstSeen).Seconds()
 		p.BytesRate, p.LeftMs = uint64(rate), uint64(1000*float64(bytes-p.BytesDone)/rate)
