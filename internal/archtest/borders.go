@@ -49,7 +49,7 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client"},
+		except:   []string{"router/client", "router/coord"},
 		only:     []string{"router"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
@@ -57,6 +57,11 @@ var borders = []border{
 		imported: "router/client",
 		only:     []string{"router", "tools", "docs/examples"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
+	},
+	{
+		imported: "router/coord",
+		only:     []string{"router/coord", "tools", "docs/examples"},
+		why:      "it is a library for applications",
 	},
 	{
 		imported: "pd",
@@ -76,6 +81,7 @@ var borders = []border{
 var closed = map[string][]string{
 	// Other programs import it, so it must stay small.
 	"router/client": {"proto", "internal/address", "internal/budget", "internal/callstream", "internal/dial", "internal/session", "internal/tlsconfig"},
+	"router/coord":  {"router/client"},
 	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
 }
 

@@ -48,6 +48,8 @@ func TestEndToEndExamplePrograms(t *testing.T) {
 		t.Run(language+"/refusals change nothing", one.refusals)
 		t.Run(language+"/a router is down", one.routerIsDown)
 	}
+	t.Run("go/discovery", p.in(exampleLanguages["go"]).discovery)
+	t.Run("go/election", p.in(exampleLanguages["go"]).election)
 	t.Run("concurrent locks", p.concurrentLocks)
 	t.Run("concurrent requests", p.concurrentRequests)
 	t.Run("concurrent transfers", p.concurrentTransfers)

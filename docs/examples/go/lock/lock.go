@@ -24,7 +24,7 @@ func acquire(ctx context.Context, kv *client.Client, key []byte, ttl time.Durati
 		if put.Applied {
 			return put.Version, nil
 		}
-		time.Sleep(100 * time.Millisecond) // there is no call that waits for a key
+		time.Sleep(100 * time.Millisecond) // coord.Mutex waits with a watch instead
 	}
 	return 0, fmt.Errorf("%s is still held after a minute", key)
 }

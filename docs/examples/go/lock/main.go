@@ -1,4 +1,7 @@
 // Lock runs a command while it holds a lock, and passes the lock's version in $FENCING_VERSION.
+//
+// It shows the steps of a lock. Go programs should use the Mutex of package router/coord, which
+// also renews the lock and tells the holder when it may have lost.
 package main
 
 import (

@@ -1,0 +1,146 @@
+package coord
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// ErrHeld is the error of TryLock if another claim has the key.
+var ErrHeld = errors.New("coord: the key is held")
+
+var errNoKey = errors.New("coord: the key is empty: name one")
+
+// cleanupTimeout bounds the removal of a key after the caller's context has ended.
+const cleanupTimeout = time.Second
+
+// contender tries to create a key with a value that no other claim has. It makes one claim at most.
+type contender struct {
+	claim *Claim
+	// uncertain is set while the key may have the contender's value although the claim has not begun.
+	uncertain bool
+	// seen is the version of the holder's record at the last attempt.
+	seen uint64
+}
+
+// acquire makes an exclusive claim. Without wait it returns ErrHeld instead of waiting.
+func acquire(ctx context.Context, kv *client.Client, key string, owner []byte, o Options, wait bool) (*Claim, error) {
+	o = o.withDefaults()
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	if key == "" {
+		return nil, errNoKey
+	}
+	c := &contender{claim: &Claim{kv: kv, key: []byte(key), options: o, owner: owner}}
+	err := c.try(ctx)
+	for wait && (errors.Is(err, ErrHeld) || mayPass(err)) {
+		err = c.waitAndTry(ctx, err)
+	}
+	if err == nil {
+		return c.claim, nil
+	}
+	c.withdraw(ctx)
+	if errors.Is(err, ErrHeld) {
+		return nil, err
+	}
+	return nil, fmt.Errorf("coord: claim %q: %w", key, err)
+}
+
+// waitAndTry makes the attempt after one that failed with last.
+func (c *contender) waitAndTry(ctx context.Context, last error) error {
+	if !errors.Is(last, ErrHeld) {
+		if !pause(ctx, retryPause()) {
+			return gaveUp(ctx, last)
+		}
+		return c.try(ctx)
+	}
+	// One watch serves all attempts. It begins with the state, so it cannot miss a release.
+	for removal, err := range removals(ctx, c.claim.kv, c.claim.key) {
+		if err != nil {
+			return err
+		}
+		if removal < c.seen {
+			continue
+		}
+		if err := c.try(ctx); !errors.Is(err, ErrHeld) {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// try begins the claim, or returns why not.
+func (c *contender) try(ctx context.Context) error {
+	w, err := c.put(ctx, client.IfAbsent())
+	if err == nil && !w.Applied && w.Previous != nil && bytes.Equal(w.Previous.Value, c.claim.owner) {
+		// An earlier attempt has created the key, at a time that is not known.
+		w, err = c.put(ctx, client.IfValue(c.claim.owner))
+	}
+	if err != nil || w.Applied {
+		return err
+	}
+	c.uncertain, c.seen = false, 0
+	if w.Previous != nil {
+		c.seen = w.Previous.Version
+	}
+	return ErrHeld
+}
+
+// put writes the key, and begins the claim if that succeeds in time.
+func (c *contender) put(ctx context.Context, condition client.WriteOption) (client.Write, error) {
+	claim, sent := c.claim, time.Now()
+	// Half of the validity remains for the first renewal.
+	writing, cancel := context.WithTimeout(ctx, claim.options.validity()/2)
+	defer cancel()
+	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.TTL(claim.options.TTL), condition)
+	switch {
+	case err != nil && !errors.Is(err, client.ErrRefused):
+		c.uncertain = true
+	case err == nil && w.Applied:
+		claim.begin(ctx, sent, w.Version)
+	}
+	return w, err
+}
+
+// withdraw removes the key that an attempt may have created, so that others need not wait for
+// its expiry.
+func (c *contender) withdraw(ctx context.Context) {
+	if !c.uncertain {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	_, _ = c.claim.kv.Delete(ctx, c.claim.key, client.IfValue(c.claim.owner)) // otherwise it expires
+}
+
+// mayPass reports whether another attempt can succeed where one failed with err.
+func mayPass(err error) bool {
+	return errors.Is(err, client.ErrTemporary) || errors.Is(err, client.ErrUnknown)
+}
+
+// gaveUp is the error of a context that has ended. It quotes the last failure without wrapping it,
+// because that one may pass and this one is final.
+func gaveUp(ctx context.Context, last error) error {
+	return fmt.Errorf("%w, after: %s", ctx.Err(), last.Error())
+}
+
+// retryPause is random, so that the processes which an outage has hit do not return together.
+func retryPause() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
+
+// pause waits, and reports whether ctx has lasted.
+func pause(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,71 @@
+package coord
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"iter"
+	"strings"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Election chooses one leader among the processes that campaign on one key, and lets any process
+// see the leader. It is safe for concurrent use.
+//
+// The key's value is the ID of the leader's claim, a space, and the leader's value.
+type Election struct {
+	kv      *client.Client
+	key     string
+	options Options
+}
+
+// Leader is the winner of an election. The zero value means that there is none.
+type Leader struct {
+	// ID differs for each term, even if the same process wins again.
+	ID string
+	// Value is what the leader gave to Campaign, such as its address.
+	Value string
+}
+
+// NewElection names an election. It makes no call.
+func NewElection(kv *client.Client, key string, o Options) *Election {
+	return &Election{kv: kv, key: key, options: o}
+}
+
+// Campaign waits until this process leads, also through outages, or until ctx ends. The process
+// leads while the claim lasts, and resigns with [Claim.Release].
+func (e *Election) Campaign(ctx context.Context, value string) (*Claim, error) {
+	return acquire(ctx, e.kv, e.key, []byte(rand.Text()+" "+value), e.options, true)
+}
+
+// Leader reads the present leader. One that has died is named until its key expires.
+func (e *Election) Leader(ctx context.Context) (Leader, error) {
+	record, _, err := e.kv.Get(ctx, []byte(e.key))
+	if err != nil {
+		return Leader{}, fmt.Errorf("coord: read the leader of %q: %w", e.key, err)
+	}
+	return leaderOf(record.Value), nil
+}
+
+// Observe yields the present leader and then each change, until ctx ends. Between two leaders it
+// may yield the zero value. It outlasts outages, and may skip the terms that ended during one. An
+// error ends the iteration.
+func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		if e.key == "" { // that would watch all keys
+			yield(Leader{}, errNoKey)
+			return
+		}
+		for state, err := range states(ctx, e.kv, client.Watch{Key: []byte(e.key)}) {
+			if !yield(leaderOf(state[e.key]), err) {
+				return
+			}
+		}
+	}
+}
+
+func leaderOf(stored []byte) Leader {
+	id, value, _ := strings.Cut(string(stored), " ")
+	return Leader{ID: id, Value: value}
+}

@@ -1,0 +1,44 @@
+package coord
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+// Options configures a claim. The zero value selects the defaults.
+type Options struct {
+	// TTL is how long the key outlives its last renewal, so the longest wait after a holder dies.
+	// The default of 10 s lets a claim outlast an election and the change of a router.
+	TTL time.Duration
+	// Margin is how long before the key's expiry a claim that could not be renewed ends. It covers
+	// the difference between the clocks of stores, and the time that the holder needs to stop.
+	// The default is one second plus a tenth of the TTL.
+	Margin time.Duration
+}
+
+// clockSkew is how far a shard's time can jump at a change of its leader: each of the two may be
+// the default --max-clock-skew from the median.
+const clockSkew = time.Second
+
+// minValidity leaves time for a write, and keeps renewals from spinning.
+const minValidity = 100 * time.Millisecond
+
+func (o Options) withDefaults() Options {
+	o.TTL = cmp.Or(o.TTL, 10*time.Second)
+	o.Margin = cmp.Or(o.Margin, clockSkew+o.TTL/10)
+	return o
+}
+
+func (o Options) validate() error {
+	if o.TTL < 0 || o.Margin < 0 || o.validity() < minValidity {
+		return fmt.Errorf("coord: the TTL is %v and the margin %v: both must be positive, and the TTL at least %v longer", o.TTL, o.Margin, minValidity)
+	}
+	return nil
+}
+
+// validity is how long a claim lasts after it has sent a write that succeeds.
+func (o Options) validity() time.Duration { return o.TTL - o.Margin }
+
+// renewAfter leaves three quarters of the validity for a renewal and its retries.
+func (o Options) renewAfter() time.Duration { return o.validity() / 4 }
