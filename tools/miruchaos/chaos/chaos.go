@@ -59,6 +59,7 @@ func Run(ctx context.Context, c Config) error {
 	for _, name := range slices.Sorted(maps.Keys(sum)) {
 		fmt.Fprintf(c.Out, "by %s: %v\n", name, counts{name: sum[name]}.all())
 	}
+	cluster.reportObservers()
 	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
 	return nil
 }
@@ -107,6 +108,12 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	sleepRandom(r, 100, 400)
+	observers, err := startObservers(ctx, n.cluster, n.protocols, n.number, r)
+	if err != nil {
+		group.stop()
+		return err
+	}
+	defer observers.stop()
 	n.said, err = n.fault(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
@@ -127,6 +134,9 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 		err = n.cluster.awaitRecovery(ctx)
 	}
 	n.mended = time.Since(began)
+	if err == nil {
+		err = observers.check(ctx)
+	}
 	return err
 }
 

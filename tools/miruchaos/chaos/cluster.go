@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
 // cluster is the processes under test.
@@ -25,6 +26,10 @@ type cluster struct {
 	kv    *client.Client  // for the writes of faults
 
 	writtenOnce, ballast []string // acknowledged keys
+
+	round   int          // the present one
+	lock    verdict.Lock // the grants of the mutex, over all rounds
+	watched watchCounts
 }
 
 // Timeouts.

@@ -4,6 +4,7 @@
 // Each round runs a workload on fresh keys, injects and repairs a fault, reads every key and
 // checks linearizability. Every shard must be fully replicated again before the next round.
 // Faults that last also check that cluster health names them (health.go).
+// Watchers and the holders of a mutex run in every round too (observers.go).
 //
 // For power cuts and full disks each process has a FUSE file system of its own
 // (package disk). For broken links each store is behind a proxy (package firewall).

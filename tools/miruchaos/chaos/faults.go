@@ -45,6 +45,7 @@ var faults = []namedFault{
 	{"last-word", ofProcesses, lastWord},
 	{"amnesia", ofProcesses, amnesia},
 	{"blackout", ofProcesses, blackout},
+	{"move", ofProcesses, move},
 	{"hang", ofTime, hang},
 	{"cut-store", ofLinks, cutStore},
 	{"cut-router", ofLinks, cutRouter},

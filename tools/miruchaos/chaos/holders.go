@@ -1,0 +1,59 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/router/coord"
+)
+
+const (
+	holders = 3
+	// lockKey is the same in all rounds, so its fencing numbers must rise over the whole run.
+	lockKey = "mutex"
+	// Most faults outlast the TTL. The margin is small because all processes share a clock.
+	lockTTL    = 1500 * time.Millisecond
+	lockMargin = 300 * time.Millisecond
+)
+
+// hold takes the mutex again and again, until ctx ends. Some turns need renewals.
+func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
+	mutex := coord.NewMutex(o.cluster.kv, lockKey, coord.Options{TTL: lockTTL, Margin: lockMargin})
+	for {
+		claim, err := mutex.Lock(ctx)
+		if err != nil {
+			return err
+		}
+		o.cluster.lock.Grant(claim)
+		turn := time.Duration(10+r.IntN(50)) * time.Millisecond
+		if r.IntN(10) == 0 {
+			turn = lockTTL / 2
+		}
+		select {
+		case <-time.After(turn):
+		case <-claim.Context().Done():
+		case <-ctx.Done():
+		}
+		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		_ = claim.Release(releasing) // otherwise the key expires
+		cancel()
+		sleepRandom(r, 5, 20) // lets a waiter win
+	}
+}
+
+// checkHolders expects a grant beyond those given, and no violation.
+func (o *observers) checkHolders(ctx context.Context, grants int) error {
+	lock := &o.cluster.lock
+	return o.expect(ctx, "the mutex is broken", func(context.Context) error {
+		granted := lock.Grants() > grants
+		if err := lock.Violation(); err != nil {
+			return fatal{err}
+		}
+		if !granted {
+			return errors.New("no waiter has got it since the repair")
+		}
+		return nil
+	})
+}

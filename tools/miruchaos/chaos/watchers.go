@@ -1,0 +1,152 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// lateWatchers bounds the delay of the watchers that begin during a fault.
+const lateWatchers = 800 * time.Millisecond
+
+// watcher follows the keys of a round by one protocol, with the state first.
+type watcher struct {
+	name   string
+	mirror *verdict.Mirror
+}
+
+// watchCounts sums up the watchers of all rounds.
+type watchCounts struct {
+	watchers int
+	verdict.Counts
+}
+
+// startWatchers starts two for each protocol that has watches: one now, and one during the fault.
+func (o *observers) startWatchers(ctx context.Context, names []string, r *rand.Rand) error {
+	var first []*watcher
+	for _, name := range names {
+		d, err := protocols.Open(ctx, name, o.cluster.entry)
+		if err != nil {
+			return err
+		}
+		o.running.Go(func() {
+			<-ctx.Done()
+			_ = d.Close() // the round is over
+		})
+		if by, ok := d.(protocols.Watcher); ok {
+			first = append(first, o.watch(ctx, by, "the watcher by "+name, 0))
+			o.watch(ctx, by, "the late watcher by "+name, time.Duration(r.Int64N(int64(lateWatchers))))
+		}
+	}
+	return o.expect(ctx, "a watch does not begin", func(context.Context) error {
+		return each(first, (*verdict.Mirror).Ready)
+	})
+}
+
+func (o *observers) watch(ctx context.Context, by protocols.Watcher, name string, delay time.Duration) *watcher {
+	w := &watcher{name: name, mirror: verdict.NewMirror(o.prefix+"hammer/")}
+	o.watchers = append(o.watchers, w)
+	o.start(ctx, name, func() error {
+		select {
+		case <-time.After(delay):
+			return by.Watch(ctx, o.prefix, w.mirror.Apply)
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	return w
+}
+
+// each returns a violation that a watcher has seen, or else the first error of check.
+func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
+	var first error
+	for _, w := range watchers {
+		err := check(w.mirror)
+		if violation := w.mirror.Violation(); violation != nil {
+			return fatal{fmt.Errorf("%s: %w", w.name, violation)}
+		}
+		if err != nil && first == nil {
+			first = fmt.Errorf("%s: %w", w.name, err)
+		}
+	}
+	return first
+}
+
+// checkWatchers waits until each watcher has the end state. That is read again each time, because
+// a write with an unknown outcome may still take effect.
+func (o *observers) checkWatchers(ctx context.Context) error {
+	err := o.expect(ctx, "a watch is wrong", func(ctx context.Context) error {
+		var end []client.Record
+		for record, err := range o.cluster.kv.Scan(ctx, client.Range{Prefix: []byte(o.prefix)}) {
+			if err != nil {
+				return err
+			}
+			end = append(end, record)
+		}
+		return each(o.watchers, func(m *verdict.Mirror) error { return m.Equals(end) })
+	})
+	if err != nil {
+		return err
+	}
+	now, err := o.cluster.histories(ctx)
+	if err != nil {
+		return err
+	}
+	lost, split := now.since(o.before)
+	sum := &o.cluster.watched
+	for _, w := range o.watchers {
+		counts := w.mirror.Counts()
+		if counts.HistoryGone > 0 && !lost && !split {
+			return Found{w.name + " got HISTORY_GONE, although no recovery has reported a loss and no shard has split"}
+		}
+		sum.watchers++
+		sum.Changes += counts.Changes
+		sum.HistoryGone += counts.HistoryGone
+	}
+	return nil
+}
+
+// histories is what decides whether watches may lose their history. A round is too short and too
+// small for a history to be trimmed.
+type histories struct {
+	// newestLoss has each shard's newest generation that may have lost writes, or zero.
+	newestLoss map[uint64]uint32
+	parents    map[uint64]uint64 // by child
+}
+
+func (c *cluster) histories(ctx context.Context) (histories, error) {
+	h := histories{newestLoss: map[uint64]uint32{}, parents: map[uint64]uint64{}}
+	pd, err := c.placement()
+	if err != nil {
+		return h, err
+	}
+	defer pd.Close()
+	return h, await(ctx, mendTakes, func(ctx context.Context) error {
+		list, err := pd.ListShards(ctx)
+		for _, s := range list.GetShards() {
+			if s.Shard.GetGeneration() > 0 { // not a child whose split is unfinished
+				h.newestLoss[s.Shard.Id] = s.Shard.GetFormation().NewestLoss()
+				h.parents[s.Shard.Id] = s.Shard.Parent
+			}
+		}
+		return err
+	})
+}
+
+// since reports whether a recovery has reported a possible loss since then, and whether a shard has split.
+func (h histories) since(before histories) (lost, split bool) {
+	for shard, loss := range h.newestLoss {
+		_, existed := before.newestLoss[shard]
+		split = split || !existed
+		for ; !existed && shard != 0; _, existed = before.newestLoss[shard] {
+			shard = h.parents[shard] // from which it has inherited the loss
+		}
+		lost = lost || loss > before.newestLoss[shard]
+	}
+	return lost, split
+}

@@ -1,0 +1,145 @@
+package protocols
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Watcher is a Client whose protocol has watches.
+type Watcher interface {
+	// Watch passes the state of a prefix and then each change to apply, once. It reconnects until
+	// ctx ends, and begins again with the state if the history is gone. It returns why it ended.
+	Watch(ctx context.Context, prefix string, apply func(client.Event)) error
+}
+
+// Watch starts again only if no router has ever answered: from then on the client must hold on.
+func (d grpcClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
+	for established := false; ; {
+		var failure error
+		for event, err := range d.kv.Watch(ctx, client.Watch{Prefix: []byte(prefix), WithState: true}) {
+			failure = err
+			if err == nil {
+				established = true
+				apply(event)
+			}
+		}
+		mayPass := errors.Is(failure, client.ErrTemporary) || errors.Is(failure, client.ErrUnknown)
+		if established || !mayPass || ctx.Err() != nil {
+			return failure
+		}
+	}
+}
+
+// reconnectAfter is shorter than a browser's pause, to keep the rounds short.
+const reconnectAfter = 100 * time.Millisecond
+
+func (d httpClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
+	source := &eventSource{apply: apply}
+	for {
+		if err := d.readEvents(ctx, prefix, source); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(reconnectAfter):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// readEvents makes one request. It returns an error only if a browser would give up, or should.
+func (d httpClient) readEvents(ctx context.Context, prefix string, source *eventSource) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, d.base+"/v1/watch?with_state=true&prefix="+url.QueryEscape(prefix), nil)
+	if err != nil {
+		return err
+	}
+	r.Header.Set("Accept", "text/event-stream")
+	if source.lastID != "" {
+		r.Header.Set("Last-Event-ID", source.lastID)
+	}
+	answer, err := d.client.Do(r)
+	if err != nil {
+		return nil // the router is down
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		body, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+		return fmt.Errorf("%s: %s", answer.Status, body)
+	}
+	return source.read(answer.Body)
+}
+
+// eventSource reads server-sent events. A new connection repeats the events after the last ID, so
+// they are held back until the next ID, as by a client that stores the token with its effects.
+type eventSource struct {
+	apply  func(client.Event)
+	lastID string
+}
+
+var eventKinds = map[string]client.EventKind{
+	"put": client.EventPut, "delete": client.EventDelete, "expire": client.EventExpire, "reset": client.EventReset, "ready": client.EventReady,
+}
+
+// read ends with the connection. As in a browser, only a blank line completes an event.
+func (s *eventSource) read(body io.Reader) error {
+	var held []client.Event
+	fields := map[string]string{}
+	for lines := bufio.NewScanner(body); lines.Scan(); {
+		if name, value, ok := strings.Cut(lines.Text(), ":"); ok || name != "" {
+			fields[name] = strings.TrimPrefix(value, " ")
+			continue
+		}
+		event, err := parseEvent(fields["event"], fields["data"])
+		if err != nil {
+			return err
+		}
+		if event.Kind != 0 {
+			held = append(held, event)
+		}
+		if id, ok := fields["id"]; ok {
+			s.lastID = id
+			for _, event := range held {
+				s.apply(event)
+			}
+			held = held[:0]
+		}
+		clear(fields)
+	}
+	return nil
+}
+
+// parseEvent returns the zero event for one that says nothing about the keys.
+func parseEvent(name, data string) (client.Event, error) {
+	if name == "" {
+		return client.Event{}, nil
+	}
+	var fields struct {
+		Key, Value   string
+		Version      uint64 `json:"version,string"`
+		ValueOmitted bool   `json:"value_omitted"`
+		Error        struct{ Reason string }
+	}
+	if err := json.Unmarshal([]byte(data), &fields); err != nil {
+		return client.Event{}, fmt.Errorf("the event %s has the data %q: %w", name, data, err)
+	}
+	if kind, ok := eventKinds[name]; ok {
+		record := client.Record{Key: []byte(fields.Key), Value: []byte(fields.Value), Version: fields.Version, ValueOmitted: fields.ValueOmitted}
+		return client.Event{Kind: kind, Record: record}, nil
+	}
+	reason := kvpb.Reason(kvpb.Reason_value["REASON_"+fields.Error.Reason])
+	if name != "failure" || kvpb.RowOf(reason).Retry == kvpb.NoRetry && reason != kvpb.Reason_REASON_HISTORY_GONE {
+		return client.Event{}, fmt.Errorf("the event %s: %s", name, data)
+	}
+	return client.Event{}, nil
+}

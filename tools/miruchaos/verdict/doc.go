@@ -1,0 +1,3 @@
+// Package verdict checks what watchers and the holders of a mutex see: a [Mirror] follows one
+// watch, and a [Lock] the grants of one mutex. They make no calls, and keep the first violation.
+package verdict

@@ -1,0 +1,57 @@
+package verdict
+
+import (
+	"fmt"
+	"sync"
+)
+
+// Claim is what a holder of a mutex knows.
+type Claim interface {
+	Fence() uint64
+	// Err is nil while the holder may work.
+	Err() error
+}
+
+// Lock checks the grants of one mutex, whose holders share a process. No two claims may be valid
+// at once, and each has a higher fencing number than the one before. The zero value is ready, and
+// safe for concurrent use.
+type Lock struct {
+	mu        sync.Mutex
+	last      Claim
+	grants    int
+	violation error
+}
+
+// Grant takes a new claim. One that has already ended is ignored: its successor may have come first.
+func (l *Lock) Grant(c Claim) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// The earlier claim is asked first. A claim never becomes valid again, so if both answers are
+	// nil, both were valid at the first.
+	lastValid := l.last != nil && l.last.Err() == nil
+	if l.violation != nil || c.Err() != nil {
+		return
+	}
+	switch {
+	case lastValid:
+		l.violation = fmt.Errorf("the claim with the fencing number %d began before the holder of %d was told", c.Fence(), l.last.Fence())
+	case l.last != nil && c.Fence() <= l.last.Fence():
+		l.violation = fmt.Errorf("the fencing number %d follows %d", c.Fence(), l.last.Fence())
+	}
+	l.last = c
+	l.grants++
+}
+
+// Grants counts the claims that were checked.
+func (l *Lock) Grants() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.grants
+}
+
+// Violation returns the first grant that broke a guarantee, or nil.
+func (l *Lock) Violation() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.violation
+}
