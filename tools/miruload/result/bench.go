@@ -75,7 +75,7 @@ func (c *Cell) Of(m Metric) Spread {
 	for _, r := range c.Rounds {
 		values = append(values, m(r))
 	}
-	return spreadOf(values)
+	return SpreadOf(values)
 }
 
 // Ratio divides a metric by one of another cell, round by round: both were
@@ -87,10 +87,11 @@ func (c *Cell) Ratio(m Metric, other *Cell, by Metric) Spread {
 			values = append(values, m(c.Rounds[i])/by)
 		}
 	}
-	return spreadOf(values)
+	return SpreadOf(values)
 }
 
-func spreadOf(values []float64) Spread {
+// SpreadOf sorts the values.
+func SpreadOf(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
 	}

@@ -1,0 +1,56 @@
+package target
+
+import (
+	"context"
+	"errors"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Watcher is a KV that has watches.
+type Watcher interface {
+	KV
+	// Watch follows a key or a prefix from now on, until ctx ends or the watch fails. It calls ready
+	// once when the watch is established, and put with each new value.
+	Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func(value []byte)) error
+}
+
+func (s stream) Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func([]byte)) error {
+	w := client.Watch{Key: key}
+	if isPrefix {
+		w = client.Watch{Prefix: key}
+	}
+	for event, err := range s.client.Watch(ctx, w) {
+		switch {
+		case err != nil:
+			return err
+		case event.Kind == client.EventReady:
+			ready()
+		case event.Kind == client.EventPut:
+			put(event.Value)
+		}
+	}
+	return ctx.Err()
+}
+
+// Watch shares one gRPC stream among the watches of a client, as etcd's client always does.
+func (e etcd) Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func([]byte)) error {
+	options := []clientv3.OpOption{clientv3.WithCreatedNotify()}
+	if isPrefix {
+		options = append(options, clientv3.WithPrefix())
+	}
+	for answer := range e.client.Watch(ctx, string(key), options...) {
+		if err := answer.Err(); err != nil {
+			return err
+		}
+		if answer.Created {
+			ready()
+		}
+		for _, event := range answer.Events {
+			put(event.Kv.Value)
+		}
+	}
+	return errors.Join(errors.New("the watch was closed"), ctx.Err())
+}

@@ -1,0 +1,154 @@
+package watch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	hdr "github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// WrongEvents says that a watcher has missed an event, or got one twice or out of order.
+type WrongEvents struct{ what string }
+
+func (e WrongEvents) Error() string { return "safety violation: " + e.what }
+
+const (
+	// opening bounds the watches that are being established at once.
+	opening = 200
+	// stripes is the number of histograms, each with a lock.
+	stripes = 16
+	// lookEvery is how often await counts the events.
+	lookEvery = 5 * time.Millisecond
+)
+
+// audience is the watchers of one measurement, each a goroutine.
+type audience struct {
+	scenario scenario
+	watchers int
+	origin   time.Time
+	written  []uint32      // by key, before the watches began
+	timeout  time.Duration // for a watch to begin, and for events after their put
+
+	expected int64
+	received atomic.Int64
+	delays   [stripes]struct {
+		sync.Mutex
+		micros *hdr.Histogram
+	}
+
+	ctx     context.Context // ends with the first failure
+	fail    context.CancelCauseFunc
+	running sync.WaitGroup
+}
+
+func newAudience(sc scenario, watchers int, w *writer) *audience {
+	a := &audience{scenario: sc, watchers: watchers, origin: w.origin, written: slices.Clone(w.written), timeout: 30 * time.Second}
+	a.ctx, a.fail = context.WithCancelCause(context.Background())
+	for i := range a.delays {
+		a.delays[i].micros = newHistogram()
+	}
+	return a
+}
+
+func newHistogram() *hdr.Histogram { return hdr.New(1, (10 * time.Minute).Microseconds(), 3) }
+
+// start returns when all watches are established.
+func (a *audience) start(ctx context.Context, connections []target.Watcher) error {
+	ready := make(chan struct{}, a.watchers)
+	for n := range a.watchers + opening {
+		if n < a.watchers {
+			a.running.Go(func() { a.watch(connections[n%len(connections)], n, ready) })
+		}
+		if n < opening {
+			continue
+		}
+		select {
+		case <-ready:
+		case <-time.After(a.timeout):
+			return fmt.Errorf("only %d of %d watches have begun", n-opening, a.watchers)
+		case <-a.ctx.Done():
+			return a.failure()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// watch runs watcher n, which expects each put of its keys once and in order.
+func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
+	key, first, keys := keyOf(n), n, 1
+	if a.scenario.shared {
+		key, first, keys = []byte(keyPrefix), 0, a.scenario.keys
+	}
+	seen := slices.Clone(a.written[first : first+keys])
+	delays := &a.delays[n%stripes]
+	err := kv.Watch(a.ctx, key, a.scenario.shared, func() { ready <- struct{}{} }, func(value []byte) {
+		now := time.Since(a.origin)
+		s, ok := stampOf(value)
+		at := s.key - first
+		if !ok || at < 0 || at >= keys {
+			a.fail(WrongEvents{fmt.Sprintf("watcher %d got a value that is not of its keys: %x", n, value)})
+			return
+		}
+		if s.number != seen[at]+1 {
+			a.fail(WrongEvents{fmt.Sprintf("watcher %d got put %d of %s after put %d", n, s.number, keyOf(s.key), seen[at])})
+			return
+		}
+		seen[at]++
+		delays.Lock()
+		_ = delays.micros.RecordValue((now - s.due).Microseconds()) // the timeouts keep it in range
+		delays.Unlock()
+		a.received.Add(1)
+	})
+	a.fail(fmt.Errorf("watcher %d: %w", n, err))
+}
+
+// await waits for the events of some more puts.
+func (a *audience) await(ctx context.Context, puts int) error {
+	if a.scenario.shared {
+		puts *= a.watchers
+	}
+	a.expected += int64(puts)
+	look, late := time.NewTicker(lookEvery), time.After(a.timeout)
+	defer look.Stop()
+	for a.received.Load() < a.expected {
+		select {
+		case <-look.C:
+		case <-late:
+			return WrongEvents{fmt.Sprintf("%d of %d events have not arrived after %v", a.expected-a.received.Load(), a.expected, a.timeout)}
+		case <-a.ctx.Done():
+			return a.failure()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return a.failure()
+}
+
+// takeDelays returns the delays since the last call, in microseconds.
+func (a *audience) takeDelays() *hdr.Histogram {
+	all := newHistogram()
+	for i := range a.delays {
+		stripe := &a.delays[i]
+		stripe.Lock()
+		all.Merge(stripe.micros)
+		stripe.micros.Reset()
+		stripe.Unlock()
+	}
+	return all
+}
+
+// failure is nil while all watchers run and are right.
+func (a *audience) failure() error { return context.Cause(a.ctx) }
+
+func (a *audience) stop() {
+	a.fail(nil)
+	a.running.Wait()
+}

@@ -1,0 +1,103 @@
+package watch
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+const (
+	keyPrefix  = "watched/"
+	valueBytes = 100
+	// maxLanes bounds the puts in flight.
+	maxLanes   = 256
+	putTimeout = 30 * time.Second
+)
+
+func keyOf(index int) []byte { return fmt.Appendf(nil, "%s%08d", keyPrefix, index) }
+
+// stamp is what a value says.
+type stamp struct {
+	key    int
+	number uint32        // of the put among those of its key, from 1
+	due    time.Duration // since writer.origin
+}
+
+func (s stamp) value() []byte {
+	value := make([]byte, valueBytes)
+	binary.LittleEndian.PutUint32(value, uint32(s.key))
+	binary.LittleEndian.PutUint32(value[4:], s.number)
+	binary.LittleEndian.PutUint64(value[8:], uint64(s.due))
+	return value
+}
+
+func stampOf(value []byte) (s stamp, ok bool) {
+	if len(value) != valueBytes {
+		return s, false
+	}
+	s.key = int(binary.LittleEndian.Uint32(value))
+	s.number = binary.LittleEndian.Uint32(value[4:])
+	s.due = time.Duration(binary.LittleEndian.Uint64(value[8:]))
+	return s, true
+}
+
+// writer puts the keys in turn, at a constant rate. Each key belongs to one lane, which is a
+// goroutine, so its puts never overtake each other.
+type writer struct {
+	kv      target.KV
+	rate    int
+	origin  time.Time
+	written []uint32 // by key
+	next    int      // the key of the next put
+}
+
+func newWriter(kv target.KV, sc scenario) *writer {
+	return &writer{kv: kv, rate: sc.rate, origin: time.Now(), written: make([]uint32, sc.keys)}
+}
+
+// write makes the puts of a window, at least one, and returns their number.
+func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
+	puts := max(1, int(window.Seconds()*float64(w.rate)))
+	keys, began := len(w.written), time.Now()
+	lanes := make([][]int, min(maxLanes, keys))
+	for n := range puts {
+		lane := (w.next + n) % keys % len(lanes)
+		lanes[lane] = append(lanes[lane], n)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for _, lane := range lanes {
+		group.Go(func() error {
+			for _, n := range lane {
+				due := began.Add(time.Duration(n+1) * time.Second / time.Duration(w.rate))
+				if err := w.put(ctx, (w.next+n)%keys, due); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	err := group.Wait()
+	w.next = (w.next + puts) % keys
+	return puts, err
+}
+
+// put waits until due. If an earlier put has made it late, that counts as delay; a late timer does not.
+func (w *writer) put(ctx context.Context, key int, due time.Time) error {
+	if wait := time.Until(due); wait > 0 {
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		due = time.Now()
+	}
+	ctx, cancel := context.WithTimeout(ctx, putTimeout)
+	defer cancel()
+	w.written[key]++
+	return w.kv.Put(ctx, keyOf(key), stamp{key, w.written[key], due.Sub(w.origin)}.value())
+}
