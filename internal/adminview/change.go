@@ -8,7 +8,7 @@ import (
 
 // Change is the main effect of an operation.
 type Change struct {
-	// Kind is "move", "add", "remove" or "transfer"; empty for any other effect.
+	// Kind is "move", "add", "remove", "transfer" or "split"; empty for any other effect.
 	Kind string `json:"kind"`
 	// The stores that lose and gain a replica, or the leadership. Zero means none.
 	From uint64 `json:"from"`
@@ -20,6 +20,8 @@ func (op Operation) Change() Change {
 	from, to := parseLayout(op.From), parseLayout(op.To)
 	lost, gained := from.firstNotIn(to), to.firstNotIn(from)
 	switch {
+	case len(op.Children) > 0:
+		return Change{Kind: "split"}
 	case lost != 0 && gained != 0:
 		return Change{"move", lost, gained}
 	case gained != 0:

@@ -124,6 +124,8 @@ type Explanation struct {
 	Issue
 	// Clients is what the issue means for clients; empty if that is not known.
 	Clients string `json:"clients,omitempty"`
+	// Cause is the error behind What, if that is too long to be a part of it.
+	Cause string `json:"cause,omitempty"`
 	// Advice continues Todo.
 	Advice string `json:"advice,omitempty"`
 }

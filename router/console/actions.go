@@ -31,6 +31,7 @@ type plan struct {
 	Request   actionRequest `json:"request"`
 	Statement []string      `json:"statement"`
 	Steps     []string      `json:"steps"`
+	Warning   string        `json:"warning,omitempty"`
 }
 
 // act serves an action. The placement driver validates the request.
@@ -71,7 +72,15 @@ func (c *Console) changeShard(ctx context.Context, action pdpb.ShardAction, req 
 	}
 	op := adminview.OperationOf(resp.Operator)
 	req.To = cmp.Or(req.To, op.Change().To)
-	return plan{req, append([]string{}, resp.Statement...), op.Steps}, nil
+	return plan{Request: req, Statement: append([]string{}, resp.Statement...), Steps: op.Steps}, nil
+}
+
+func (c *Console) split(ctx context.Context, req actionRequest) (plan, error) {
+	resp, err := c.config.Driver.SplitShard(ctx, &pdpb.SplitShardRequest{Shard: req.Shard, DryRun: !req.Confirm, Confirmed: req.Confirm})
+	if err != nil {
+		return plan{}, err
+	}
+	return plan{Request: req, Statement: append([]string{}, resp.Statement...), Steps: adminview.OperationOf(resp.Operator).Steps, Warning: resp.Consequence}, nil
 }
 
 func (c *Console) drain(ctx context.Context, req actionRequest) (plan, error) {
@@ -84,7 +93,7 @@ func (c *Console) undrain(ctx context.Context, req actionRequest) (plan, error) 
 
 func (c *Console) steerStore(ctx context.Context, action pdpb.StoreAction, req actionRequest) (plan, error) {
 	resp, err := c.config.Driver.SteerStore(ctx, &pdpb.SteerStoreRequest{Action: action, Store: req.Store, DryRun: !req.Confirm})
-	return plan{req, append([]string{}, resp.GetStatement()...), []string{}}, err
+	return plan{Request: req, Statement: append([]string{}, resp.GetStatement()...), Steps: []string{}}, err
 }
 
 func (c *Console) whyShard(call *call) *kvpb.ErrorDetail {

@@ -24,6 +24,7 @@ type Driver interface {
 	ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error)
 	Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error)
 	ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error)
+	SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error)
 	SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error)
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/rest"
+	"github.com/miruvor/miruvor/router/watch"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -57,7 +58,7 @@ func open(t *testing.T, policy *pdpb.AccessPolicy, o Options) *fixture {
 		Options: o, Driver: f.cluster, Load: f.cluster, Guard: f.guard,
 		Requests: prometheus.NewRegistry(), Metrics: prometheus.NewRegistry(), Now: now,
 	})
-	server, err := rest.Listen("127.0.0.1:0", rest.Config{KV: f.cluster, Guard: f.guard, Console: func(host rest.Host) http.Handler {
+	server, err := rest.Listen("127.0.0.1:0", rest.Config{KV: f.cluster, Watch: f.cluster.watch, Guard: f.guard, Console: func(host rest.Host) http.Handler {
 		f.host = host
 		return f.console.Handler(host)
 	}})
@@ -218,6 +219,11 @@ func (c *fakeCluster) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequ
 	return &pdpb.ChangeShardResponse{Operator: &pdpb.Operator{From: "1* 2 3", To: "1 2 3*", Steps: []string{"transfer"}}}, c.failure
 }
 
+func (c *fakeCluster) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
+	c.note(ctx, "SplitShard", req)
+	return &pdpb.SplitShardResponse{Operator: &pdpb.Operator{}}, c.failure
+}
+
 func (c *fakeCluster) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	c.note(ctx, "SteerStore", req)
 	return &pdpb.SteerStoreResponse{}, c.failure
@@ -241,6 +247,11 @@ func (c *fakeCluster) KillClients(ctx context.Context, req *loadpb.KillClientsRe
 
 func (c *fakeCluster) Records(ctx context.Context, req *kvpb.ScanRequest, _ func(*kvpb.ScanResponse) error) error {
 	c.note(ctx, "Scan", req)
+	return nil
+}
+
+func (c *fakeCluster) watch(ctx context.Context, req *kvpb.WatchRequest, _ watch.Sink) error {
+	c.note(ctx, "Watch", req)
 	return nil
 }
 

@@ -20,16 +20,11 @@ type sessionView struct {
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	view := sessionView{HasUsers: c.config.Guard.Enabled()}
-	// The first visit is no refusal, and leaves no audit line.
-	view.NeedsLogin = errors.Is(call.caller.Err(), access.ErrNoCredentials)
+	view.NeedsLogin = view.HasUsers && c.lacksLogin(call)
 	if view.NeedsLogin {
-		return call.reply(view)
+		return call.reply(view) // a first visit is no refusal, and leaves no audit line
 	}
 	if d := c.authenticate(call); d != nil {
-		view.NeedsLogin = view.HasUsers && d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
-		if view.NeedsLogin {
-			return call.reply(view)
-		}
 		return d
 	}
 	view.User = call.standing.User
@@ -41,6 +36,14 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 		view.NoActions = "changes to the cluster need the role " + access.RoleAdmin
 	}
 	return call.reply(view)
+}
+
+// lacksLogin reports whether a caller has no credentials, and is not admitted without them.
+func (c *Console) lacksLogin(call *call) bool {
+	if err := call.caller.Err(); err != nil {
+		return errors.Is(err, access.ErrNoCredentials)
+	}
+	return !call.caller.Standing().Identified && c.checkUnidentified(call.r) != ""
 }
 
 func (c *Console) login(call *call) *kvpb.ErrorDetail {

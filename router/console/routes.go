@@ -1,7 +1,9 @@
 package console
 
 import (
+	"context"
 	"strings"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/rest"
@@ -39,6 +41,7 @@ func (c *Console) routes() []route {
 
 		{"POST", "actions/transfer", forAdministrators, c.act(c.transfer)},
 		{"POST", "actions/move", forAdministrators, c.act(c.move)},
+		{"POST", "actions/split", forAdministrators, c.act(c.split)},
 		{"POST", "actions/drain", forAdministrators, c.act(c.drain)},
 		{"POST", "actions/undrain", forAdministrators, c.act(c.undrain)},
 
@@ -48,13 +51,19 @@ func (c *Console) routes() []route {
 
 		{"GET", "v1/scan", forUsers, forward},
 		{"POST", "v1/batch", forUsers, forward},
+		{"GET", "v1/watch", forUsers, forward},
 	}
 }
+
+// maxForwardTime keeps a watch from outliving its session for long. The page resumes it.
+const maxForwardTime = 5 * time.Minute
 
 // forward passes a call to the HTTP API with the caller's own credentials. Keys therefore have
 // the permissions, quotas and limits that they have there.
 func forward(c *call) *kvpb.ErrorDetail {
-	r := c.r.Clone(c.r.Context())
+	ctx, cancel := context.WithTimeout(c.r.Context(), maxForwardTime)
+	defer cancel()
+	r := c.r.Clone(ctx)
 	r.URL.Path = "/" + strings.TrimPrefix(r.URL.Path, apiPath)
 	r.URL.RawPath = ""
 	r.Header.Set("Authorization", c.authorization)

@@ -31,12 +31,14 @@ func examples() []example {
 		{"GET", "stores/1/why", "", forMonitors},
 		{"POST", "actions/transfer", `{"shard":1,"confirm":true}`, forAdministrators},
 		{"POST", "actions/move", `{"shard":1,"from":2,"confirm":true}`, forAdministrators},
+		{"POST", "actions/split", `{"shard":1,"confirm":true}`, forAdministrators},
 		{"POST", "actions/drain", `{"store":1,"confirm":true}`, forAdministrators},
 		{"POST", "actions/undrain", `{"store":1,"confirm":true}`, forAdministrators},
 		{"GET", "load", "", forUsers},
 		{"GET", "clients", "", forUsers},
 		{"POST", "clients/kill", `{"router":"r:1","protocol":"redis","addr":"c:1"}`, forAdministrators},
 		{"GET", "v1/scan", "", forUsers},
+		{"GET", "v1/watch", "", forUsers},
 		{"POST", "v1/batch", `{"operations":[{"op":"delete","key":"a"}]}`, forUsers},
 	}
 }

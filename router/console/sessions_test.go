@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 func (f *fixture) works(session change) bool {
@@ -29,6 +30,16 @@ func TestALoginIsAuditedAndAFirstVisitIsNot(t *testing.T) {
 	}
 	if view := get[sessionView](f, "session", session); view.NeedsLogin || view.User != "monitor" || !view.MayView || !strings.Contains(view.NoActions, "role admin") {
 		t.Errorf("after the login: %+v", view)
+	}
+}
+
+func TestAnAnonymousCallerOnAnotherMachineIsAskedToLogIn(t *testing.T) {
+	policy := users(t)
+	policy.Users = append(policy.Users, &pdpb.User{Name: access.DefaultUser, Anonymous: true})
+	f := open(t, policy, Options{})
+	local, remote := get[sessionView](f, "session"), get[sessionView](f, "session", fromAfar)
+	if local.NeedsLogin || !remote.NeedsLogin || len(f.audited()) > 0 {
+		t.Errorf("local %+v, remote %+v", local, remote)
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	// fetchTimeout leaves room for one attempt at a driver that hangs, and one at another.
 	fetchTimeout = 3 * time.Second
 	// rateWindow smooths the rates of shards: stores report once a second, at their own times.
-	rateWindow = 6 * time.Second
+	rateWindow    = 6 * time.Second
 	minRateWindow = 2 * time.Second
 	// pastOperations is how many finished operations the page lists.
 	pastOperations = 20
@@ -165,9 +165,10 @@ func (s *snapshots) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.
 func noDriver(err error) *adminview.Explanation {
 	return &adminview.Explanation{
 		Issue: adminview.Issue{
-			What: err.Error(),
+			What: "no leading placement driver responds to this router",
 			Todo: "start the placement drivers, or restore the connection to them; a majority of them must run",
 		},
+		Cause:   err.Error(),
 		Clients: "Reads and writes continue with the routes and users that routers have. Nothing is repaired or moved meanwhile.",
 	}
 }

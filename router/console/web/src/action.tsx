@@ -26,6 +26,7 @@ interface Plan {
   request: Request;
   statement: string[];
   steps: string[];
+  warning?: string;
 }
 
 /** Shows the plan of an action. Confirming sends the plan's own request, so that the targets are those shown. */
@@ -74,7 +75,13 @@ export function ActionDialog({ action, onClose }: { action: Action; onClose(): v
         )}
       </div>
       {!plan && !refusal && <p class="muted">Asking the placement driver for a plan…</p>}
-      {refusal && <Notice tone="bad" text={refusal} />}
+      {refusal && (
+        <Notice tone="bad" text={refusal}>
+          <button type="button" class="small" onClick={() => setRequest({ ...request })}>
+            Ask again
+          </button>
+        </Notice>
+      )}
       {plan && (
         <section class="plan" aria-label="Plan">
           <h3>If you confirm</h3>
@@ -90,6 +97,7 @@ export function ActionDialog({ action, onClose }: { action: Action; onClose(): v
           </ol>
         </section>
       )}
+      {plan?.warning && <Notice tone="warn" text={plan.warning} />}
       {task.error && <Notice tone="bad" text={task.error} />}
       <div class="buttons">
         <button type="button" onClick={onClose}>

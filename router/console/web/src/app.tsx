@@ -16,7 +16,9 @@ import type { Session, Snapshot } from "./types";
 export function App() {
   const { data: session, error } = usePoll<Session>("session", 10_000);
   const toggleTheme = useTheme();
-  if (session?.needs_login || error?.status === 401) return <Login />;
+  const [name] = useRoute();
+  const wantsLogin = name === "login" && session?.has_users && !hasSession();
+  if (wantsLogin || session?.needs_login || error?.status === 401) return <Login />;
   if (session) return <Console key={session.user} session={session} toggleTheme={toggleTheme} />;
   if (!error) return null;
   return (
@@ -82,6 +84,11 @@ function Console({ session, toggleTheme }: { session: Session; toggleTheme(): vo
         <button type="button" class="plain" aria-label="Switch between dark and light" onClick={toggleTheme}>
           <Icon name="theme" />
         </button>
+        {session.has_users && !hasSession() && (
+          <a class="button small" href="#/login">
+            Log in
+          </a>
+        )}
         {hasSession() && (
           <button type="button" class="plain" aria-label="Log out" onClick={logout}>
             <Icon name="logout" />

@@ -19,16 +19,20 @@ interface Props {
   /** The key; "" for a new one. */
   name: Bytes;
   prefix: Bytes;
+  /** The keys that a watch has just reported. */
+  changed: Set<Bytes>;
   onOpen(key: Bytes | null): void;
   onChange(key: Bytes, entry: Entry | null): void;
 }
 
-export function Editor({ name, prefix, onOpen, onChange }: Props) {
-  const [loaded, setLoaded] = useState<{ record?: Stored | null; error?: string; saved?: boolean }>({});
+export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
+  const [loaded, setLoaded] = useState<{ record?: Stored | null; error?: string; savedAs?: string }>({});
+  const edited = useRef(false);
+  const reads = useRef(0); // only the latest counts
   const frame = useRef<HTMLDivElement>(null);
   const load = useCallback(() => {
     read(name).then(
-      (record) => setLoaded({ record }),
+      (record) => setLoaded(({ savedAs }) => ({ record, savedAs })),
       (thrown) => setLoaded({ error: errorOf(thrown).message }),
     );
   }, [name]);
@@ -38,10 +42,28 @@ export function Editor({ name, prefix, onOpen, onChange }: Props) {
     frame.current?.focus();
   }, [name, load]);
 
-  const { record, error, saved } = loaded;
+  // The editor follows a watch, unless that would replace what the user is working on.
+  useEffect(() => {
+    if (!changed.has(name)) return;
+    const inUse = () => edited.current || frame.current?.querySelector("form")?.contains(document.activeElement);
+    const mine = ++reads.current;
+    read(name).then(
+      (record) => mine === reads.current && !inUse() && setLoaded(({ savedAs }) => ({ record, savedAs })),
+      () => {}, // the watch reports the trouble
+    );
+  }, [changed, name]);
+
+  const { record, error, savedAs } = loaded;
+  const reload = () => {
+    edited.current = false;
+    frame.current?.focus();
+    load();
+  };
   const onWritten = (key: Bytes, now: Stored | null) => {
     onChange(key, now && { key, version: now.version, expires: now.expires });
-    if (now && key === name) setLoaded({ record: now, saved: true });
+    edited.current = false;
+    frame.current?.focus();
+    if (now && key === name) setLoaded({ record: now, savedAs: now.version });
     else onOpen(now && key);
   };
   return (
@@ -57,10 +79,13 @@ export function Editor({ name, prefix, onOpen, onChange }: Props) {
             prefix={prefix}
             record={record}
             onWritten={onWritten}
-            onReload={load}
+            onReload={reload}
+            onEdit={() => {
+              edited.current = true;
+            }}
           />
         )}
-        {saved && <Notice tone="good" text={`saved as version ${record?.version}`} />}
+        {savedAs && savedAs === record?.version && <Notice tone="good" text={`saved as version ${savedAs}`} />}
       </Card>
     </div>
   );
@@ -87,9 +112,10 @@ interface FormProps {
   record: Stored | null;
   onWritten(key: Bytes, now: Stored | null): void;
   onReload(): void;
+  onEdit(): void;
 }
 
-function Form({ name, prefix, record, onWritten, onReload }: FormProps) {
+function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) {
   const tooLarge = record !== null && record.value.length > maxEditedBytes;
   const [value, setValue] = useState(() => editable(record && !tooLarge ? record.value : ""));
   const [newName, setNewName] = useState(show(prefix));
@@ -119,7 +145,7 @@ function Form({ name, prefix, record, onWritten, onReload }: FormProps) {
   };
 
   return (
-    <form onSubmit={save}>
+    <form onSubmit={save} onInput={onEdit}>
       {name === "" && (
         <label>
           Key

@@ -6,10 +6,10 @@ import { count, duration, percent, rate, size } from "./format";
 import { Icon } from "./icons";
 import { Why } from "./map_why";
 import { DrainRow, OperationRow } from "./operations";
-import { Empty, Facts, Notice, Sentence, StoreLink, Table } from "./parts";
+import { Empty, Facts, Notice, Sentence, ShardLink, StoreLink, Table } from "./parts";
 import { usePoll } from "./poll";
 import { isAway, ShardBadge, StoreBadge } from "./status";
-import type { Replica, Session, Shard, ShardDetail, State } from "./types";
+import type { Operation, Replica, Session, Shard, ShardDetail, State } from "./types";
 
 interface Props {
   id: number;
@@ -50,9 +50,18 @@ export function ShardPanel({ id, state, session }: Props) {
   const shard = state.shards.find((s) => s.id === id);
   const { data: detail } = usePoll<ShardDetail>(shard ? `shards/${id}` : null, 1000);
   if (!shard) {
+    const ended = (op: Operation) => op.shard === id && (op.outcome ?? "done") === "done";
+    const [low, high] = [...state.running, ...state.history].find((op) => op.children && ended(op))?.children ?? [];
     return (
       <Panel title={`Shard ${id}`}>
-        <Empty>There is no such shard.</Empty>
+        {low && high ? (
+          <Empty>
+            It has split into <ShardLink id={low}>shard {low}</ShardLink> and{" "}
+            <ShardLink id={high}>shard {high}</ShardLink>.
+          </Empty>
+        ) : (
+          <Empty>There is no such shard, or it has split.</Empty>
+        )}
       </Panel>
     );
   }
@@ -122,6 +131,7 @@ function shardActions(shard: Shard, state: State): Action[] {
       from: shard.stores,
       to: others,
     },
+    { name: "split", button: "Split", title: `Split shard ${shard.id}`, request },
   ];
 }
 

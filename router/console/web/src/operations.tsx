@@ -23,13 +23,13 @@ export function Operations({ state: { running, history, drains } }: { state: Sta
   );
 }
 
-function effect({ change: { kind, from, to } }: Operation): string {
+function effect({ change: { kind, from, to }, children }: Operation): string {
   return {
     move: `replica from store ${from} to ${to}`,
     add: `new replica on store ${to}`,
     remove: `replica off store ${from}`,
     transfer: from ? `leader from store ${from} to ${to}` : `leader to store ${to}`,
-    split: "split",
+    split: `split into shards ${children?.join(" and ")}`,
     "": "change of members",
   }[kind];
 }

@@ -98,6 +98,12 @@ function IssueRow({ issue }: { issue: Issue }) {
           </strong>{" "}
           {issue.outage && <Badge tone="bad">outage</Badge>}
           {issue.store && <StoreLink id={issue.store}>Show on the map</StoreLink>}
+          {issue.cause && (
+            <details class="muted">
+              <summary>Cause</summary>
+              {issue.cause}
+            </details>
+          )}
         </dd>
       </div>
       {issue.clients && (

@@ -64,6 +64,7 @@ export interface Issue {
   store?: number;
   from_store?: number;
   clients?: string;
+  cause?: string;
   advice?: string;
 }
 
@@ -130,6 +131,8 @@ export interface Operation {
   bytes_total: number;
   left_ms: number;
   took_ms: number;
+  /** Of a split. */
+  children?: number[];
   change: { kind: "move" | "add" | "remove" | "transfer" | "split" | ""; from: number; to: number };
 }
 

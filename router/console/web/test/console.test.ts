@@ -1,4 +1,4 @@
-// The console against a real cluster. The tests share it: the last two pause its balancing and add users.
+// The console against a real cluster. The tests share it: the last ones pause its balancing, add users and turn the console off.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -24,12 +24,49 @@ async function shard(id: number): Promise<{ leader_store: number; stores: number
   return JSON.parse(await cluster.ctl("shard", "get", String(id), "-o", "json"));
 }
 
-/** Confirms the open dialog once it has a plan, and returns the plan. */
+/** Returns the plan in the open dialog. A shard that has just changed refuses another change for a moment. */
+async function planOf(page: Page): Promise<string> {
+  const plan = page.getByRole("region", { name: "Plan" });
+  const refusal = page.getByRole("dialog").getByRole("alert");
+  await until("a plan", async () => {
+    await plan.or(refusal).waitFor();
+    if (await plan.isVisible()) return true;
+    const cause = await refusal.innerText();
+    await button(page, "Ask again").click();
+    throw new Error(cause);
+  });
+  return plan.innerText();
+}
+
 async function confirm(page: Page): Promise<string> {
-  const plan = await page.getByRole("region", { name: "Plan" }).innerText();
+  const plan = await planOf(page);
   await button(page, "Confirm").click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
   return plan;
+}
+
+function routerGone(): Promise<void> {
+  return until("the end of the router", () =>
+    fetch(cluster.http).then(
+      () => false,
+      () => true,
+    ),
+  );
+}
+
+/** Kills the router and starts it again. The page's watch gets through only after the writes. */
+async function restartRouterAround(page: Page, write: () => Promise<void>) {
+  let release = () => {};
+  const written = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  await page.route(/\/v1\/watch/, (route) => written.then(() => route.continue()));
+  cluster.kill(cluster.router);
+  await routerGone();
+  cluster.restart(cluster.router);
+  await until("the router", () => cluster.put("up", "yes").then(() => true));
+  await write();
+  release();
 }
 
 describe("the console", () => {
@@ -118,6 +155,59 @@ describe("the console", () => {
     await assert.rejects(cluster.ctl("kv", "get", "raw/größe"));
   });
 
+  it("watches a prefix, through a restart of its router", async (t) => {
+    await cluster.put("live/a", "1");
+    const page = await open(t, "keys/live/");
+    await button(page, "live/a").click();
+    await button(page, "Watch").click();
+    await page.getByText("Waiting for changes").waitFor();
+    await cluster.put("live/a", "2");
+    const field = page.getByRole("textbox", { name: "Value" });
+    await until("the new value", async () => (await field.inputValue()) === "2");
+
+    await field.fill("a draft");
+    await restartRouterAround(page, async () => {
+      await cluster.put("live/<b>", "<i>new</i>");
+      await cluster.put("live/a", "3");
+    });
+    await page.getByRole("row", { name: "put live/<b> <i>new</i>" }).waitFor();
+    await page.getByRole("row", { name: "put live/a 3" }).waitFor();
+    await page.getByText("3 changes").waitFor();
+    await inspect(page, "watch");
+    await cluster.ctl("kv", "del", "live/<b>");
+    await button(page, "live/<b>").waitFor({ state: "detached" });
+    assert.equal(await field.inputValue(), "a draft");
+  });
+
+  it("shares its port with GET /v1/watch, which a plain EventSource resumes without a gap", async (t) => {
+    const page = await newPage(t, browser);
+    await page.goto(cluster.http);
+    await page.evaluate(() => {
+      const source = new EventSource("/v1/watch?prefix=plain/");
+      const list = document.body.appendChild(document.createElement("ol"));
+      const note = (text: string) => list.appendChild(document.createElement("li")).append(text);
+      source.addEventListener("ready", () => note("ready"), { once: true });
+      const versions = new Set<string>(); // changes after the last token arrive again
+      source.addEventListener("put", (event) => {
+        const { value, version } = JSON.parse(event.data);
+        if (!versions.has(version)) note(value);
+        versions.add(version);
+      });
+    });
+    const shown = (text: string) => page.getByRole("listitem").filter({ hasText: text }).first().waitFor();
+    await shown("ready");
+    await cluster.put("plain/key", "before");
+    await shown("before");
+    await restartRouterAround(page, async () => {
+      await cluster.put("plain/key", "meanwhile");
+      await cluster.put("elsewhere", "not watched");
+    });
+    await shown("meanwhile");
+    await cluster.put("plain/key", "after");
+    await shown("after");
+    assert.deepEqual(await page.getByRole("listitem").allInnerTexts(), ["ready", "before", "meanwhile", "after"]);
+  });
+
   it("does nothing for the page of another site", async (t) => {
     const site = await serve(t, (_, response) => {
       response.setHeader("Content-Type", "text/html").end(`<iframe src="${cluster.consoleUrl}"></iframe>`);
@@ -177,13 +267,14 @@ describe("the console", () => {
     cluster.kill(cluster.router);
     await page.getByRole("alert").waitFor();
     cluster.restart(cluster.router);
-    await until("the page of a router without routes", async () => (await page.reload())?.ok() === true);
+    await until("the router", async () => (await fetch(cluster.http)).ok);
+    await page.reload();
     await page.getByText("is a placement driver running?").waitFor();
     cluster.restart(cluster.pd[0]);
     await heading(page, "Healthy").waitFor();
   });
 
-  it("transfers, moves and drains as its plans say, and shows a refusal", async (t) => {
+  it("transfers, moves, splits and drains as its plans say, and shows a refusal", async (t) => {
     await cluster.ctl("scheduler", "pause", "balance");
     await cluster.ctl("scheduler", "pause", "leaders");
     await cluster.ctl("op", "watch");
@@ -196,8 +287,7 @@ describe("the console", () => {
 
     const before = await shard(2);
     await button(page, "Transfer leader").press("Enter");
-    await page.getByRole("region", { name: "Plan" }).waitFor();
-    await inspect(page, "plan");
+    await planOf(page);
     assert.equal((await shard(2)).leader_store, before.leader_store);
     const target = Number(/store (\d+)/.exec(await confirm(page))?.[1]);
     await page.getByText(`leader from store ${before.leader_store} to ${target}`).first().waitFor();
@@ -207,6 +297,16 @@ describe("the console", () => {
     await button(page, "Move replica").click();
     await confirm(page);
     await until("the move", async () => (await shard(2)).stores.some((store) => !before.stores.includes(store)));
+
+    await cluster.ctl("op", "watch");
+
+    await button(page, "Split").click();
+    await planOf(page);
+    await page.getByRole("dialog").getByText("CROSS_SHARD").waitFor();
+    await inspect(page, "split");
+    await confirm(page);
+    await page.getByText("It has split into shard 9 and shard 10").waitFor();
+    await page.getByText("9 shards, by their ranges").waitFor();
 
     await page.getByRole("heading", { name: "Store 4" }).getByRole("link").click();
     await button(page, "Drain").click();
@@ -260,11 +360,21 @@ describe("the console", () => {
     await page.goto(`${cluster.consoleUrl}#/map/shard/1`);
     await button(page, "Transfer leader").click();
     await confirm(page);
+    assert.match(cluster.log(), /audit.*admin.* via .*ChangeShard/);
     await button(page, "Log out").click();
     await heading(page, "Log in to Miruvor").waitFor();
     assert.deepEqual(
       urls.filter((url) => url.includes("password")),
       [],
     );
+  });
+
+  it("is gone with --no-console", async () => {
+    cluster.kill(cluster.router);
+    await routerGone();
+    cluster.restart(cluster.router, "--no-console");
+    await until("the router", async () => (await fetch(cluster.http)).ok);
+    assert.equal((await fetch(cluster.consoleUrl)).status, 404);
+    assert.equal((await fetch(`${cluster.consoleUrl}api/session`)).status, 404);
   });
 });

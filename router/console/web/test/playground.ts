@@ -1,7 +1,7 @@
 // A cluster of the binaries in MIRUVOR_BIN, on free ports of loopback.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 /** Waits until a condition holds. One that throws does not. */
 export async function until(what: string, holds: () => boolean | Promise<boolean>) {
   let cause: unknown;
-  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await pause(100)) {
+  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await pause(200)) {
     try {
       if (await holds()) return;
     } catch (thrown) {
@@ -37,6 +37,8 @@ export async function startPlayground(stores: number, shards: number) {
   const miructl = join(process.env.MIRUVOR_BIN ?? "bin", "miructl");
   const dir = mkdtempSync(join(tmpdir(), "miruvor-console-"));
   const readyFile = join(dir, "ready.json");
+  const restartedLog = join(dir, "restarted.log");
+  writeFileSync(restartedLog, "");
   const flags = ["--ephemeral", `--stores=${stores}`, `--shards=${shards}`, `--ready-file=${readyFile}`];
   const child = spawn(miructl, ["playground", ...flags], { stdio: ["ignore", "pipe", "inherit"] });
   const ended = once(child, "exit");
@@ -58,6 +60,11 @@ export async function startPlayground(stores: number, shards: number) {
     dir,
     ctl,
     http: `http://${router.http}`,
+    /** The log of the placement driver, and of all that was restarted. */
+    log: () =>
+      [join(/logs in (.+)/.exec(output)?.[1] ?? "", "pd-1.log"), restartedLog]
+        .map((file) => readFileSync(file, "utf8"))
+        .join(""),
     /** As the playground prints it. */
     consoleUrl: /http:\S+\/console\//.exec(output)?.[0] ?? "",
 
@@ -73,7 +80,9 @@ export async function startPlayground(stores: number, shards: number) {
     kill: (daemon: Process) => process.kill(daemon.pid, "SIGKILL"),
     /** The playground adopts the new process, and stops it with the others. */
     restart(daemon: Process, flags = "") {
-      const restarted = spawn("sh", ["-c", `exec ${daemon.command} ${flags}`], { stdio: "ignore" });
+      const restarted = spawn("sh", ["-c", `exec ${daemon.command} ${flags} 2>>"$0"`, restartedLog], {
+        stdio: "ignore",
+      });
       restarted.unref();
       if (restarted.pid === undefined) throw new Error(`cannot run ${daemon.command}`);
       daemon.pid = restarted.pid;
