@@ -10,9 +10,17 @@ import (
 
 // splitting is a leader's state while it proposes the entries of a split (docs/internals/split.md).
 type splitting struct {
-	// proposed is set from a proposal until it is applied, or the leader steps down. Meanwhile
-	// commit indexes are sent at once, because followers begin the children (S15).
+	// proposed is set from a proposal until it is applied or dropped, or the leader steps down.
+	// Meanwhile commit indexes are sent at once, because followers begin the children (S15).
 	proposed bool
+}
+
+// dropped lets the next instruction propose again after Raft has dropped a step of the split, as it
+// does until it gives up a transfer of the leadership.
+func (s *splitting) dropped(p *fsm.Proposal) {
+	if p.Command.Boundary() {
+		s.proposed = false
+	}
 }
 
 // ProposeSplit proposes a Mark or an EndShard, if this replica leads and the plan is still valid.

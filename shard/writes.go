@@ -100,6 +100,7 @@ func (r *Replica) proposeEntry() {
 		entry := fsm.EncodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {
 			// Raft dropped the proposal, so it has no effect.
+			r.splitting.dropped(proposals[0])
 			for _, p := range proposals {
 				p.Fail(r.notLeader())
 			}
