@@ -165,6 +165,10 @@ func (a *applier) review(x *split) error {
 	if x.stage == pdpb.SplitStage_SPLIT_STAGE_FAILED {
 		return nil
 	}
+	if x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED && a.store.diskLow.Load() {
+		// The placement driver may be unreachable, and the copy would fill the disk until the store stops.
+		return a.failSplit(x, "its disk is almost full")
+	}
 	view, err := a.store.config.Engine.View(x.parentSpace)
 	if errors.Is(err, engine.ErrNoSpace) {
 		return a.failSplit(x, "a snapshot replaced its replica") // before the mark too, which it may have skipped

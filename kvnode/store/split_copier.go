@@ -21,12 +21,14 @@ type copier struct {
 type copyJob struct {
 	applier *applier
 	copy    fsm.Copy
-	size    engine.Size // of the parent
+	// Of the parent, for the progress.
+	size     engine.Size
+	expiries uint64
 	// done runs on the applier. The spaces that it does not take are dropped.
 	done func() error
 
-	cancelled atomic.Bool
-	keysRead  atomic.Uint64
+	cancelled   atomic.Bool
+	recordsRead atomic.Uint64 // keys, and entries of the index of expiries
 
 	// The result.
 	spaces [fsm.Children]engine.Space
@@ -99,30 +101,30 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 		return 0, true
 	}
 	bytes, done, j.err = j.copy.Step(limit)
-	j.keysRead.Store(j.copy.Keys)
+	j.recordsRead.Store(j.copy.Keys + j.copy.Summaries[0].Expiries + j.copy.Summaries[1].Expiries)
 	return bytes, done || j.err != nil
 }
 
-// finish turns the imports into spaces. A crash leaves them to the next start, which drops them.
+// finish turns the imports into spaces. A crash leaves them to the next start, which drops them. An
+// error, such as a full disk, costs only the copy.
 func (c *copier) finish(j *copyJob) {
-	defer j.close()
+	j.copy.Export.Close() // it pins memtables and tables of the parent
 	for i, importer := range j.copy.To {
-		if importer == nil || j.err != nil {
-			continue
+		if importer != nil && j.err == nil {
+			j.spaces[i], j.err = importer.Finish()
 		}
-		space, err := importer.Finish()
-		if err != nil {
-			c.store.fault("import the copy of a shard", err)
-			return
-		}
-		j.spaces[i] = space
 	}
+	j.abortImports()
 	j.applier.jobs.post(job{task: copyEnded{j}})
 }
 
-// close releases the export, and the imports that were not finished.
+// close releases a job that will not be finished.
 func (j *copyJob) close() {
 	j.copy.Export.Close()
+	j.abortImports()
+}
+
+func (j *copyJob) abortImports() {
 	for _, importer := range j.copy.To {
 		if importer != nil {
 			importer.Abort()
@@ -138,9 +140,9 @@ func (c *copier) close() {
 	c.queue = nil
 }
 
-// copiedBytes estimates the progress by keys, because the size of a space is that on the disk.
+// copiedBytes estimates the progress by records, because the size of a space is that on the disk.
 func (j *copyJob) copiedBytes() uint64 {
-	part := float64(j.keysRead.Load()) / float64(max(1, j.size.Keys))
+	part := float64(j.recordsRead.Load()) / float64(max(1, j.size.Keys+j.expiries))
 	return uint64(min(1, part) * float64(j.size.Bytes))
 }
 

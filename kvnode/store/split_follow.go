@@ -72,11 +72,15 @@ func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	if err != nil || !x.is(marked) {
 		return err
 	}
+	if parent.Space() != x.parentSpace {
+		// The snapshot may have skipped the first Mark, and this one may be a repetition.
+		return a.failSplit(x, "a snapshot replaced its replica")
+	}
 	j, err := a.export(parent.Space(), cutOf(x.parent), [fsm.Children]bool{true, true})
 	if err != nil {
 		return a.failSplit(x, "it cannot copy its replica: "+err.Error())
 	}
-	x.parentSpace = parent.Space()
+	j.expiries = parent.Expiries()
 	index := parent.State().Applied.Index
 	j.done = func() error { return a.recordCopy(x, j, index) }
 	a.store.setStage(x, pdpb.SplitStage_SPLIT_STAGE_COPYING, func() { x.copying = j })

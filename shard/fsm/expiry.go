@@ -88,6 +88,9 @@ func loadExpiryCount(view engine.View) (uint64, error) {
 	return binary.LittleEndian.Uint64(value), nil
 }
 
+// Expiries is the number of records that will expire. The machine must have applied a run.
+func (m *Machine) Expiries() uint64 { return m.expiry.indexed }
+
 // NoneDue says that no record will ever expire.
 const NoneDue = math.MaxUint64
 
