@@ -1,10 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -75,10 +78,42 @@ func (h *replicaHandle) publishEnd(end *fsm.End) {
 
 // ended is the refusal of a shard that has ended. It tells the router where to go (S12).
 func (h *replicaHandle) ended() *kvpb.ErrorDetail {
-	successors := h.end.Load().successors
-	d := refused(kvpb.Reason_REASON_EPOCH_STALE, h.shard, "shard %v has split into shards %d and %d", h.shard, successors[0].Shard, successors[1].Shard)
-	d.Epoch, d.Successors = h.epoch(), successors
+	d := hasSplit(h.shard, h.end.Load().successors)
+	d.Epoch = h.epoch()
 	return d
+}
+
+func hasSplit(id ident.ShardID, successors []*kvpb.Successor) *kvpb.ErrorDetail {
+	d := refused(kvpb.Reason_REASON_EPOCH_STALE, id, "shard %v has split into shards %d and %d", id, successors[0].Shard, successors[1].Shard)
+	d.Successors = successors
+	return d
+}
+
+// splitOrNoReplica refuses a request for a shard that does not run here. If both its children do, it
+// names them, so that a router needs no placement driver to follow a split that is done (S22).
+func (s *Store) splitOrNoReplica(id ident.ShardID, routed *metapb.Epoch) *kvpb.ErrorDetail {
+	children := s.runningChildren(id)
+	// A request with the children's range version or a higher one is for a parent that has returned (S18).
+	if len(children) != fsm.Children || min(children[0].Epoch.Version, children[1].Epoch.Version) <= routed.GetVersion() {
+		return s.noReplica(id)
+	}
+	return hasSplit(id, children)
+}
+
+// runningChildren lists the children of a shard of which the store has nothing left, by ID.
+func (s *Store) runningChildren(parent ident.ShardID) (children []*kvpb.Successor) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if parent == 0 || s.replicas[parent] != nil {
+		return nil
+	}
+	for _, l := range s.replicas {
+		if h := l.running; h != nil && h.row.Parent == uint64(parent) {
+			children = append(children, &kvpb.Successor{Shard: h.row.Id, Range: h.row.Range, Epoch: h.epoch(), Peers: peers(&h.status.Load().Conf)})
+		}
+	}
+	slices.SortFunc(children, func(a, b *kvpb.Successor) int { return cmp.Compare(a.Shard, b.Shard) })
+	return children
 }
 
 // errEnded is why a shard that has ended sends no snapshots: the receiver needs the children.

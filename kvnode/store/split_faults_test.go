@@ -7,7 +7,11 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -111,5 +115,40 @@ func TestACopyShowsProgressInTheIndexOfExpiries(t *testing.T) {
 	s.mu.Unlock()
 	if got := j.recordsRead.Load(); got != uint64(2*x.keys) || j.expiries != uint64(x.keys) {
 		t.Errorf("of %d keys that expire it has counted %d records, and expected %d expiries", x.keys, got, j.expiries)
+	}
+}
+
+func TestAStoreNamesTheChildrenAfterItHasDroppedTheParent(t *testing.T) {
+	x := newSplitter(t, func(*Config) {})
+	x.prepare()
+	x.copy(1, 2, 3)
+	children := x.end(1, 2, 3)
+	x.eventually("the children run", func() bool { return isRunning(x.replica(1, 2)) && isRunning(x.replica(1, 3)) })
+	want := x.call(1, 1, getCall("key1")).GetError().Successors
+	discard := func(record *metapb.Shard) {
+		record = proto.CloneOf(record)
+		record.Stores = nil
+		step := &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: x.replica(1, record.Id).Peer}}
+		x.instruct(&pdpb.Order{Shard: record, Step: step}, func(r *pdpb.ReplicaReport) bool { return r == nil }, 1)
+	}
+	discard(x.parent)
+	x.restart(1)
+
+	d := x.call(1, 1, putCall("key1", "late")).GetError()
+	if d.GetReason() != kvpb.Reason_REASON_EPOCH_STALE || len(d.Successors) != len(want) {
+		t.Fatalf("the store answers %v", d)
+	}
+	for i, got := range d.Successors {
+		if got.Shard != want[i].Shard || !proto.Equal(got.Range, want[i].Range) || !proto.Equal(got.Epoch, want[i].Epoch) || len(got.Peers) != 3 {
+			t.Errorf("it names %v, and the parent named %v", got, want[i])
+		}
+	}
+	returned := &metapb.Shard{Id: 1, Generation: 3, Version: 3}
+	if d := x.callChild(1, returned, getCall("key1")).GetError(); d.GetReason() != kvpb.Reason_REASON_NO_SHARD {
+		t.Errorf("for a parent that has returned it answers %v", d)
+	}
+	discard(children[0])
+	if d := x.call(1, 1, getCall("key1")).GetError(); d.GetReason() != kvpb.Reason_REASON_NO_SHARD {
+		t.Errorf("with one child it answers %v", d)
 	}
 }

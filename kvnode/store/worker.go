@@ -196,7 +196,7 @@ func (w *worker) handleRequests(requests []*Request) {
 
 func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
 	if h == nil {
-		return w.store.noReplica(r.shard())
+		return w.store.splitOrNoReplica(r.shard(), r.Call.GetTarget().GetEpoch())
 	}
 	if r.deadline > 0 && r.deadline <= now {
 		return refused(kvpb.Reason_REASON_DEADLINE, h.shard, "the deadline passed while the request waited for a worker of store %v", w.store.config.Store)
