@@ -25,7 +25,7 @@ func (h *fixture) eventSource(t *testing.T, query, lastID string) *eventSource {
 	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.router.HTTPAddr()+"/v1/watch?"+query, nil)
 	r.Header.Set("Accept", "text/event-stream")
 	r.Header.Set("Last-Event-ID", lastID)
-	response, err := http.DefaultClient.Do(r)
+	response, err := new(http.Client).Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -90,7 +90,7 @@ func (c *consumer) next() {
 		return
 	}
 	again(150 * millisecond)
-	page := &kvpb.FeedPageRequest{After: c.at, Hint: c.hint, WaitMs: 100, MaxBytes: pick[uint32](w, 0, 0, 200)}
+	page := &kvpb.FeedPageRequest{After: c.at, Hint: c.hint, WaitMs: 100, MaxBytes: pick[uint32](w, 0, 1, 100)}
 	w.askPage(n, c.shard, page, func(r *kvpb.Response) {
 		if c.asked != asked || c.paused {
 			return
