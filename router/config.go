@@ -57,6 +57,8 @@ type Config struct {
 	RedisAllowFlush bool
 	// RedisSplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
 	RedisSplitMulti bool
+	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
+	RedisKeyspaceEvents string
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. By memory, or 10,000.
@@ -207,5 +209,7 @@ func (c Config) validate() error {
 	if c.RedisAddr == Off {
 		return nil
 	}
-	return resp.Config{MaxClients: c.RedisMaxClients, MaxHeldBytes: c.RedisMaxHeldBytes, MaxCursors: c.RedisMaxCursors}.CheckLimits()
+	return resp.Config{
+		MaxClients: c.RedisMaxClients, MaxHeldBytes: c.RedisMaxHeldBytes, MaxCursors: c.RedisMaxCursors, KeyspaceEvents: c.RedisKeyspaceEvents,
+	}.CheckLimits()
 }

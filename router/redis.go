@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"math"
 	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/version"
@@ -16,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/watch"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -37,7 +40,7 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
-		Recorder: r.recorder, ShardOf: redisStore{s}.shardOf,
+		Recorder: r.recorder, ShardOf: redisStore{s}.shardOf, Feed: redisStore{s}.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 	})
 	if err != nil {
 		return err
@@ -121,6 +124,20 @@ func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*k
 // DeleteRange deletes keys in steps, without reporting progress.
 func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error {
 	return s.deleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
+}
+
+// follow is a resp.Feed. It is one watch of all keys, whatever the number of clients.
+func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
+	// It holds one message without values at a time, and must not wait for slow clients to free memory.
+	unlimited := &budget.Budget{Max: math.MaxInt64}
+	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
+		Budget: unlimited,
+		Send: func(m *kvpb.WatchResponse, charged int) error {
+			send(m.Changes)
+			unlimited.Release(charged)
+			return nil
+		},
+	})
 }
 
 // Ready reports whether the router has routes.

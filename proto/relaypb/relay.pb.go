@@ -101,6 +101,9 @@ const (
 	Verb_VERB_END_FLUSH   Verb = 10
 	// Delays writes to hash for duration_us. name identifies the claim; a duration of zero ends it.
 	Verb_VERB_CLAIM_TURN Verb = 11
+	// Offers the sender's copy of notify-keyspace-events in payload, and returns the receiver's in
+	// names. Both keep the newer one. It has no kind.
+	Verb_VERB_SHARE_EVENT_SETTING Verb = 12
 )
 
 // Enum value maps for Verb.
@@ -118,20 +121,22 @@ var (
 		9:  "VERB_BEGIN_FLUSH",
 		10: "VERB_END_FLUSH",
 		11: "VERB_CLAIM_TURN",
+		12: "VERB_SHARE_EVENT_SETTING",
 	}
 	Verb_value = map[string]int32{
-		"VERB_UNSPECIFIED":       0,
-		"VERB_PUBLISH":           1,
-		"VERB_COUNT_RECEIVERS":   2,
-		"VERB_COUNT_SUBSCRIBERS": 3,
-		"VERB_LIST":              4,
-		"VERB_LIST_MATCHING":     5,
-		"VERB_LOAD_SCRIPT":       6,
-		"VERB_HAS_SCRIPT":        7,
-		"VERB_GET_SCRIPT":        8,
-		"VERB_BEGIN_FLUSH":       9,
-		"VERB_END_FLUSH":         10,
-		"VERB_CLAIM_TURN":        11,
+		"VERB_UNSPECIFIED":         0,
+		"VERB_PUBLISH":             1,
+		"VERB_COUNT_RECEIVERS":     2,
+		"VERB_COUNT_SUBSCRIBERS":   3,
+		"VERB_LIST":                4,
+		"VERB_LIST_MATCHING":       5,
+		"VERB_LOAD_SCRIPT":         6,
+		"VERB_HAS_SCRIPT":          7,
+		"VERB_GET_SCRIPT":          8,
+		"VERB_BEGIN_FLUSH":         9,
+		"VERB_END_FLUSH":           10,
+		"VERB_CLAIM_TURN":          11,
+		"VERB_SHARE_EVENT_SETTING": 12,
 	}
 )
 
@@ -461,7 +466,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CHANNEL\x10\x01\x12\x10\n" +
 	"\fKIND_PATTERN\x10\x02\x12\x16\n" +
-	"\x12KIND_SHARD_CHANNEL\x10\x03*\x8a\x02\n" +
+	"\x12KIND_SHARD_CHANNEL\x10\x03*\xa8\x02\n" +
 	"\x04Verb\x12\x14\n" +
 	"\x10VERB_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERB_PUBLISH\x10\x01\x12\x18\n" +
@@ -475,7 +480,8 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x10VERB_BEGIN_FLUSH\x10\t\x12\x12\n" +
 	"\x0eVERB_END_FLUSH\x10\n" +
 	"\x12\x13\n" +
-	"\x0fVERB_CLAIM_TURN\x10\v2W\n" +
+	"\x0fVERB_CLAIM_TURN\x10\v\x12\x1c\n" +
+	"\x18VERB_SHARE_EVENT_SETTING\x10\f2W\n" +
 	"\x05Relay\x12N\n" +
 	"\aForward\x12 .miruvor.relay.v1.ForwardRequest\x1a!.miruvor.relay.v1.ForwardResponseB*Z(github.com/miruvor/miruvor/proto/relaypbb\x06proto3"
 

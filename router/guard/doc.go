@@ -20,6 +20,7 @@
 //	quotas of requests and bytes; of keys           rates.go; keys.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
+//	which keys a client is told of                readable.go
 //	who may see which load and users                load.go
 //	a metric                                        guard.go
 //	which events are audited                        caller.go (refuse, Audit)

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -77,7 +78,7 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	defer h.mu.RUnlock()
 	switch op.Verb {
 	case relaypb.Verb_VERB_PUBLISH:
-		result.Count = h.publish(op)
+		result.Count = h.publish(&message{op: op}, "")
 	case relaypb.Verb_VERB_COUNT_RECEIVERS:
 		h.eachMatch(op, func(_ Kind, t *topic) { result.Count += int64(len(t.subscribers)) })
 	case relaypb.Verb_VERB_COUNT_SUBSCRIBERS:
@@ -91,9 +92,21 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	return result
 }
 
-func (h *Hub) publish(op *relaypb.Op) (receivers int64) {
-	m := &message{op: op}
-	h.eachMatch(op, func(kind Kind, t *topic) {
+// PublishEvent queues a message about a key for this router's subscribers only. It leaves out the
+// subscriptions that do not begin with namePrefix. It keeps its arguments; key must be a part of
+// the channel or payload.
+func (h *Hub) PublishEvent(namePrefix string, channel, payload, key []byte) (receivers int64) {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: Channel, Name: channel, Payload: payload}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.publish(&message{op: op, key: key}, namePrefix)
+}
+
+func (h *Hub) publish(m *message, namePrefix string) (receivers int64) {
+	h.eachMatch(m.op, func(kind Kind, t *topic) {
+		if !bytes.HasPrefix(t.name, []byte(namePrefix)) {
+			return
+		}
 		for s := range t.subscribers {
 			if s.push(Delivery{kind, t, m}) {
 				receivers++

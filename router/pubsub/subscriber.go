@@ -22,6 +22,7 @@ const (
 // message is shared by its deliveries, and charged once while any is queued.
 type message struct {
 	op     *relaypb.Op
+	key    []byte // of an event
 	queued atomic.Int64
 }
 
@@ -42,6 +43,9 @@ func (d Delivery) Channel() []byte { return d.message.op.Name }
 
 // Payload returns the content of the message.
 func (d Delivery) Payload() []byte { return d.message.op.Payload }
+
+// Key returns the key that an event is about, and nil for a message that a client has published.
+func (d Delivery) Key() []byte { return d.message.key }
 
 // Subscriber holds the subscriptions and unsent messages of one connection. Only one goroutine
 // at a time may call its methods.
@@ -105,14 +109,14 @@ func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool
 
 func subscriptionBytes(name []byte) int { return 2*len(name) + subscriptionOverhead }
 
-// Unsubscribe removes a subscription, if it exists. Its queued messages remain.
-func (s *Subscriber) Unsubscribe(kind Kind, name []byte) {
+// Unsubscribe removes a subscription, and reports whether it existed. Its queued messages remain.
+func (s *Subscriber) Unsubscribe(kind Kind, name []byte) (removed bool) {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t := h.topics[kind][string(name)]
 	if _, has := s.topics[kind][t]; !has {
-		return
+		return false
 	}
 	delete(s.topics[kind], t)
 	delete(t.subscribers, s)
@@ -121,6 +125,7 @@ func (s *Subscriber) Unsubscribe(kind Kind, name []byte) {
 	}
 	s.topicBytes -= subscriptionBytes(name)
 	h.subscribed.Release(subscriptionBytes(name))
+	return true
 }
 
 // Count counts the subscriptions of a kind.

@@ -78,7 +78,7 @@ func clientCommand() command {
 	return command{
 		name: "client", arity: -2, categories: "", group: "connection", since: "2.4.0",
 		complexity: "Depends on subcommand.", summary: "Commands about connections",
-		subs: []command{
+		subs: append(trackingCommands(),
 			sub("id", 2, plain, "5.0.0", "Get the number of this connection", runClientID),
 			sub("getname", 2, plain, "2.6.9", "Get the name of this connection", runClientGetName),
 			sub("setname", 3, plain, "2.6.9", "Name this connection", runClientSetName),
@@ -92,8 +92,11 @@ func clientCommand() command {
 				"KILL <ip:port>", "Close the connection from this address.",
 				"KILL <option> <value> [...]", "Close those that match all options: ID, ADDR, LADDR, USER, TYPE, SKIPME.",
 				"NO-EVICT <ON | OFF>", "No effect.", "NO-TOUCH <ON | OFF>", "No effect.", "REPLY <ON | OFF | SKIP>", "Turn replies on or off.",
-				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.")),
-		},
+				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.",
+				"TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]", "Get invalidations for a client-side cache.",
+				"CACHING <YES | NO>", "Track, or do not track, the keys of the next command.",
+				"GETREDIR", "Get the connection that receives the invalidations.", "TRACKINGINFO", "Describe the tracking of this connection.")),
+		),
 	}
 }
 
@@ -137,6 +140,7 @@ func runReset(c *conn, w *writer, _ [][]byte) {
 	c.flush() // earlier replies keep their mode
 	c.endTransaction()
 	c.endSubscriptions()
+	c.endTracking()
 	w.proto = 2
 	c.replies = repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
@@ -354,13 +358,14 @@ func (c *conn) describe() string {
 	if queued >= 0 {
 		flags += "x"
 	}
+	flags += a.tracking.letters
 	if last := c.last.Load(); last != nil {
 		cmd = last.name
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d "+
-		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=-1 lib-name=%s lib-ver=%s resp=%d",
+		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d lib-name=%s lib-ver=%s resp=%d",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
-		cmp.Or(flags, "N"), a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.libName, a.libVersion, a.proto)
+		cmp.Or(flags, "N"), a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.tracking.redirectID(), a.libName, a.libVersion, a.proto)
 }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

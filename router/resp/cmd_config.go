@@ -1,6 +1,14 @@
 package resp
 
-// configCommand reports the settings that Redis has too. Only the router's flags change them.
+import (
+	"fmt"
+	"slices"
+)
+
+// eventsSetting is the one setting that clients can change.
+const eventsSetting = "notify-keyspace-events"
+
+// configCommand reports the settings that Redis has too.
 func configCommand() command {
 	sub := func(name string, arity int, flags, categories, since, summary string, run func(*conn, *writer, [][]byte)) command {
 		return command{
@@ -10,12 +18,17 @@ func configCommand() command {
 	}
 	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
 	get.anyUser = true // libraries read it at the start, and it holds no secret
+	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
+	set.tips = "request_policy:all_nodes response_policy:all_succeeded"
+	set.alone = runConfigSet
+	set.anyUser = true // it checks for itself
 	return command{
 		name: "config", arity: -2, group: "server", since: "2.0.0", complexity: "Depends on subcommand.", summary: "Commands about settings",
 		subs: []command{
-			get,
+			get, set,
 			sub("help", 2, "loading stale", "", "5.0.0", "List the subcommands",
-				help("CONFIG", "GET <pattern>", "Return settings that match the glob-like <pattern> and their values.")),
+				help("CONFIG", "GET <pattern>", "Return settings that match the glob-like <pattern> and their values.",
+					"SET "+eventsSetting+" <classes>", "Choose the keyspace events of all routers.")),
 		},
 	}
 }
@@ -28,6 +41,7 @@ func (s *Server) settings() [][2]string {
 		{"maxclients", itoa(int64(s.config.MaxClients))},
 		{"maxmemory", "0"},
 		{"maxmemory-policy", "noeviction"},
+		{eventsSetting, s.events.classes().String()},
 		{"proto-max-bulk-len", itoa(maxValueBytes)},
 		{"save", ""},
 		{"timeout", "0"},
@@ -35,6 +49,9 @@ func (s *Server) settings() [][2]string {
 }
 
 func runConfigGet(c *conn, w *writer, args [][]byte) {
+	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return glob(lower(pattern)).matches([]byte(eventsSetting)) }) {
+		c.server.syncEvents()
+	}
 	var found [][2]string
 	for _, row := range c.server.settings() {
 		for _, pattern := range args[2:] {
@@ -49,4 +66,62 @@ func runConfigGet(c *conn, w *writer, args [][]byte) {
 		w.text(row[0])
 		w.text(row[1])
 	}
+}
+
+func runConfigSet(c *conn, w *writer, args [][]byte) {
+	classes, errText := c.server.parseConfigSet(args[2:])
+	if errText == "" {
+		errText = c.setEvents(classes)
+	}
+	okUnless(errText)(w, nil)
+}
+
+func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText string) {
+	if len(pairs)%2 != 0 {
+		return 0, errSyntax
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		name := lower(pairs[i])
+		switch known := slices.ContainsFunc(s.settings(), func(row [2]string) bool { return row[0] == name }); {
+		case !known:
+			return 0, "ERR Unknown option or number of arguments for CONFIG SET - '" + shown(pairs[i], 128) + "'"
+		case name != eventsSetting:
+			return 0, errConfigSet(pairs[i], "can't set immutable config")
+		case i > 0:
+			return 0, errConfigSet(pairs[i], "duplicate parameter")
+		}
+	}
+	classes, ok := parseEventClasses(pairs[1])
+	if !ok {
+		return 0, errConfigSet([]byte(eventsSetting), "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+	}
+	return classes, ""
+}
+
+func errConfigSet(name []byte, why string) string {
+	return "ERR CONFIG SET failed (possibly related to argument '" + shown(name, 128) + "') - " + why
+}
+
+// setEvents needs an administrator, because the setting is that of all users. Libraries ask for
+// their events whenever they start, so any user may ask for what is already sent, without effect.
+func (c *conn) setEvents(classes eventClasses) (errText string) {
+	s := c.server
+	s.syncEvents()
+	if classes != 0 && classes&^s.events.classes() == 0 && !c.caller.Administers() {
+		return ""
+	}
+	if d := c.caller.AuthorizeAdmin("config|set"); d != nil {
+		return refusalText(d)
+	}
+	if classes.enabled() {
+		s.follower.acquire()
+		defer s.follower.release()
+		if unsupported(s.follower.await(c.clientCtx, false)) {
+			return fmt.Sprintf(errNeedsWatchLevel, eventsSetting)
+		}
+	}
+	s.events.set(classes)
+	s.syncEvents()
+	c.caller.AuditAlways("config|set", fmt.Sprintf("%s %q", eventsSetting, classes))
+	return ""
 }

@@ -118,7 +118,10 @@ func newRunID() string {
 }
 
 func (s *Server) infoClients() []string {
-	return []string{"connected_clients", itoa(int64(s.Clients())), "maxclients", itoa(int64(s.config.MaxClients)), "blocked_clients", "0"}
+	return []string{
+		"connected_clients", itoa(int64(s.Clients())), "maxclients", itoa(int64(s.config.MaxClients)), "blocked_clients", "0",
+		"tracking_clients", itoa(int64(s.tracking.Stats().Clients)),
+	}
 }
 
 func (s *Server) infoMemory() []string {
@@ -143,7 +146,10 @@ func (s *Server) infoPersistence() []string {
 
 func (s *Server) infoStats() []string {
 	topics := func(kind pubsub.Kind) string { return itoa(int64(s.config.Mesh.Hub().Topics(kind))) }
+	tracked := s.tracking.Stats()
 	return []string{
+		"tracking_total_keys", itoa(int64(tracked.Keys)), "tracking_total_items", itoa(int64(tracked.Entries)),
+		"tracking_total_prefixes", itoa(int64(tracked.Prefixes)),
 		"pubsub_channels", topics(pubsub.Channel), "pubsub_patterns", topics(pubsub.Pattern), "pubsubshard_channels", topics(pubsub.ShardChannel),
 		"total_connections_received", itoa(s.stats.accepted.Load()), "rejected_connections", itoa(s.stats.rejected.Load()),
 		"total_commands_processed", itoa(s.stats.commands.Load()), "total_error_replies", itoa(s.stats.failed.Load()),

@@ -58,6 +58,9 @@ func runFlush(c *conn, w *writer, args [][]byte) {
 		return
 	}
 	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
+	if c.tracker != nil {
+		c.tracker.Flush()
+	}
 	if err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{}); err != nil {
 		w.fail(textOfError(err))
 		return

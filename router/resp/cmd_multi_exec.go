@@ -83,6 +83,11 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 			}
 			x.needJob = x.needJob || in.cmd.needsJob || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
 		}
+		if c.tracker != nil {
+			s.reply = c.track(in.cmd, s.requests, s.reply)
+		}
+	case in.cmd.configure != nil:
+		s.reply = okUnless(in.cmd.configure(c, in.args))
 	case in.cmd.keys == countedKeys:
 		call, errText := c.parseEval(in)
 		if errText != "" {

@@ -1,14 +1,22 @@
 package resp
 
-import "github.com/miruvor/miruvor/router/pubsub"
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/pubsub"
+)
 
 const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscribe, use a pattern, or raise --redis-max-held-bytes"
 
 // subscriber is the state of a connection with subscriptions.
 type subscriber struct {
 	*pubsub.Subscriber
-	policy  <-chan struct{} // Guard.Changed when the subscriptions were last checked
-	reading bool            // the connection's goroutine reads, and another one owns the writer
+	policy <-chan struct{} // Guard.Changed when the subscriptions were last checked
+
+	eventNames int         // subscriptions that get keyspace events
+	listening  bool        // the follower knows the connection
+	readable   guard.Spans // the keys that it could read at the last check, while listening
 }
 
 func (f family) subscribe(c *conn, w *writer, args [][]byte) {
@@ -16,6 +24,13 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 		mesh := c.server.config.Mesh
 		mesh.AwaitJoined()
 		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(func() { go c.closeSlowSubscriber() })}
+	}
+	defer c.endListeningIfUnused()
+	if slices.ContainsFunc(args[1:], f.getsEvents) {
+		if errText := c.beginListening(); errText != "" {
+			w.fail(errText)
+			return
+		}
 	}
 	count := f.count(c)
 	added, ok := c.subscriber.Subscribe(f.kind, args[1:])
@@ -29,6 +44,9 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 	for i, name := range args[1:] {
 		if added[i] {
 			count++
+		}
+		if added[i] && f.getsEvents(name) {
+			c.subscriber.eventNames++
 		}
 		w.push(3, f.prefix+"subscribe")
 		w.bulk(name)
@@ -50,7 +68,10 @@ func (f family) unsubscribe(c *conn, w *writer, args [][]byte) {
 	}
 	for _, name := range names {
 		if c.subscribed() {
-			c.subscriber.Unsubscribe(f.kind, name)
+			removed := c.subscriber.Unsubscribe(f.kind, name)
+			if removed && f.getsEvents(name) {
+				c.subscriber.eventNames--
+			}
 			if c.batch.empty() { // otherwise this is inside the reply of EXEC
 				c.writeMessages()
 			}
@@ -60,6 +81,7 @@ func (f family) unsubscribe(c *conn, w *writer, args [][]byte) {
 		w.int(f.count(c))
 	}
 	c.recordSubscriptions()
+	c.endListeningIfUnused()
 }
 
 // count is the number in a confirmation. Channels and patterns count together.
@@ -86,6 +108,8 @@ func errSubscribeOnly(cmd *command) string {
 func (c *conn) endSubscriptions() {
 	if c.subscriber != nil {
 		c.subscriber.Close()
+		c.subscriber.eventNames = 0
+		c.endListeningIfUnused()
 		c.recordSubscriptions()
 		c.subscriber = nil
 	}

@@ -52,7 +52,7 @@ import (
 //	response callbacks  one slot each      the batch (conn_batch.go)
 //	the job runner      the job, caller    the batch (script_job.go)
 //	the stall timer     readAhead          a write or a scan (conn_disconnect.go)
-//	the pusher          writer             a subscriber's next command (conn_push.go)
+//	the pusher          writer, tracker    the next command, if it gets pushes (conn_push.go)
 type conn struct {
 	id      int64
 	server  *Server
@@ -72,6 +72,8 @@ type conn struct {
 	tx           transaction
 	replies      replyMode
 	subscriber   *subscriber // nil without subscriptions
+	tracker      *tracker    // nil without CLIENT TRACKING
+	pushing      bool        // the goroutine reads, and the pusher owns the writer
 	publishing   publishing
 	err          error // of writing
 	readDeadline readDeadline
@@ -86,6 +88,10 @@ type conn struct {
 	last       atomic.Pointer[command]
 	mu         sync.Mutex
 	clientInfo clientInfo
+
+	// Used by connections that redirect their invalidations to this one.
+	inbox       atomic.Pointer[inbox] // nil before the first
+	interrupted bool                  // see interruptRead; guarded by mu
 }
 
 // clientInfo is the metadata that a client has set.
@@ -94,6 +100,7 @@ type clientInfo struct {
 	proto                     int
 
 	channels, patterns, shardChannels int // subscriptions
+	tracking                          trackingInfo
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
@@ -127,6 +134,7 @@ func (c *conn) serve() {
 	defer c.reader.abandon()
 	defer c.endTransaction()
 	defer c.endSubscriptions()
+	defer c.closeTracking()
 	if err := c.handshake(); err != nil {
 		return
 	}
@@ -141,6 +149,9 @@ func (c *conn) runOnce() bool {
 	c.executeBatch()
 	if protocolErr != nil {
 		c.writer.fail(protocolErr.Error())
+	}
+	if c.tracker != nil {
+		c.writeInvalidations() // those of its own writes leave together with the replies
 	}
 	c.flush()
 	if protocolErr != nil || c.quit || c.err != nil || c.server.stopping.Load() {
@@ -186,8 +197,12 @@ func (c *conn) read() bool {
 	if c.server.stopping.Load() {
 		return false // the deadline that Stop set may just have been overwritten
 	}
+	idle := !begun && c.readDeadline.set // fill clears the deadline if it writes pushes at its end
 	err := c.fill()
-	if !begun && c.readDeadline.set && errors.Is(err, os.ErrDeadlineExceeded) {
+	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.resumeRead() {
+		return true
+	}
+	if idle && errors.Is(err, os.ErrDeadlineExceeded) {
 		c.releaseIdleMemory()
 		return true
 	}
@@ -205,6 +220,9 @@ func (c *conn) drain() error {
 		q, ok, err := c.reader.next()
 		if err != nil || !ok {
 			return err
+		}
+		if c.tracker != nil {
+			c.tracker.beginCommand(q.args, c.tx.open)
 		}
 		c.dispatch(q)
 		c.advanceReplyMode()
@@ -255,6 +273,8 @@ func (c *conn) dispatch(q request) {
 	case cmd.local != nil:
 		c.add(nil, c.local(cmd, q.args), q.bytes)
 		c.quit = cmd.ends
+	case cmd.configure != nil:
+		c.add(nil, okUnless(cmd.configure(c, q.args)), q.bytes)
 	default:
 		c.executeBatch()
 		cmd.alone(c, &c.writer, q.args)
@@ -280,7 +300,10 @@ func (c *conn) plan(cmd *command, q request) {
 	if c.planner.refusal != "" {
 		r = fails(c.planner.refusal)
 		c.planner.requests = nil
-	} else if cmd.needsJob {
+	} else if c.tracker != nil {
+		r = c.track(cmd, c.planner.requests, r)
+	}
+	if cmd.needsJob && c.planner.refusal == "" {
 		c.planner.requests, r = c.stepAsJob(cmd.keysOf(q.args), step{requests: c.planner.requests, reply: r})
 	}
 	c.add(c.planner.requests, r, q.bytes)
@@ -349,7 +372,7 @@ func (c *conn) flush() {
 // send writes part of the replies, and reads ahead if the write blocks.
 func (c *conn) send(part []byte) (int, error) {
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
-	if c.subscriber == nil || !c.subscriber.reading {
+	if !c.pushing {
 		c.startReadAhead()
 		defer c.stopReadAhead()
 	}

@@ -195,6 +195,7 @@ func runAuth(c *conn, w *writer, args [][]byte) {
 
 // login changes the connection's user. After a failure it keeps the one it had.
 func (c *conn) login(action string, credentials access.Credentials) string {
+	defer c.checkTrackingRights()
 	p := c.server.config.Guard.Policy()
 	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
 		// Clients of an open cluster send these too, and treat an error as final.

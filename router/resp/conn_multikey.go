@@ -31,7 +31,11 @@ func (c *conn) runInParts(cmd *command, q request) {
 		return ownRequests
 	}
 	for requests := range c.planParts(cmd, q.args, partKeys) {
-		c.batch.add(requests, call{reply: collect, refs: len(requests)})
+		part := call{reply: collect, refs: len(requests)}
+		if c.tracker != nil {
+			part.reply = c.track(cmd, requests, collect)
+		}
+		c.batch.add(requests, part)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.bytes+s.valueBytes) {
 			c.add(nil, fails(errTooMuchHeld), held) // only reads have values

@@ -10,14 +10,10 @@ import (
 
 var errRevoked = errors.New("the user has lost the right to a subscription")
 
-// fill reads once. While a subscriber waits for input, a second goroutine owns the writer and
-// sends messages. So no message lands inside a reply, and other connections need no lock.
+// fill reads once. While a connection that gets pushes waits for input, a second goroutine owns the
+// writer and sends them. So no push lands inside a reply, and other connections need no lock.
 func (c *conn) fill() error {
-	s := c.subscriber
-	if s == nil {
-		return c.reader.fill()
-	}
-	if !s.Subscribed() {
+	if c.subscriber != nil && !c.subscriber.Subscribed() {
 		if c.writer.proto == 3 { // an UNSUBSCRIBE inside EXEC may have left messages
 			c.writeMessages()
 			c.flush()
@@ -25,9 +21,12 @@ func (c *conn) fill() error {
 		c.endSubscriptions()
 		return c.err // the caller reads again
 	}
+	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
+		return c.reader.fill()
+	}
 	stop := make(chan struct{})
 	stopped := make(chan struct{})
-	s.reading = true
+	c.pushing = true
 	go func() {
 		defer close(stopped)
 		c.pushUntil(stop)
@@ -41,8 +40,8 @@ func (c *conn) fill() error {
 		<-stopped
 		c.stopReadAhead()
 	}
-	s.reading = false
-	c.writeMessages() // those published before a command precede its reply
+	c.pushing = false
+	c.writePushes() // those that were due before a command precede its reply
 	if err != nil {
 		c.flush()
 	}
@@ -51,19 +50,45 @@ func (c *conn) fill() error {
 
 func (c *conn) pushUntil(stop <-chan struct{}) {
 	for {
-		c.checkSubscriptions()
-		c.writeMessages()
+		var messages, invalidations, redirected, subscriberPolicy, trackerPolicy <-chan struct{}
+		if b := c.inbox.Load(); b != nil {
+			redirected = b.ready
+		}
+		if c.subscriber != nil {
+			c.checkSubscriptions()
+			messages, subscriberPolicy = c.subscriber.Ready(), c.subscriber.policy
+		}
+		c.writePushes()
 		c.flush()
 		if c.err != nil {
 			_ = c.net.Close() // ends the read
 			return
 		}
+		if c.tracker != nil {
+			invalidations, trackerPolicy = c.tracker.Ready(), c.tracker.policy
+		}
 		select {
-		case <-c.subscriber.Ready():
-		case <-c.subscriber.policy:
+		case <-messages:
+		case <-invalidations:
+		case <-redirected:
+		case <-subscriberPolicy:
+		case <-trackerPolicy:
 		case <-stop:
 			return
 		}
+	}
+}
+
+// writePushes writes all that is due. The batch must be empty.
+func (c *conn) writePushes() {
+	if c.subscriber != nil {
+		c.writeMessages()
+	}
+	if c.tracker != nil {
+		c.writeInvalidations()
+	}
+	if b := c.inbox.Load(); b != nil {
+		c.writeRedirected(b)
 	}
 }
 
@@ -77,16 +102,21 @@ func (c *conn) checkSubscriptions() {
 	for _, f := range families {
 		c.requireSubscribe(f, c.subscriber.Names(f.kind))
 	}
+	c.checkEventRights()
 }
 
 // requireSubscribe fails the connection, with an audit line, unless it may subscribe to all names.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
-	// A full queue of password hashes is no revocation.
-	for tries := 0; tries < 50 && c.err == nil && errors.Is(c.caller.Err(), access.ErrBusy); tries++ {
-		wait(c.ctx, 100*time.Millisecond)
-	}
+	c.awaitIdentity()
 	if c.err == nil && f.permitSubscribe(c, names) != "" {
 		c.err = errRevoked
+	}
+}
+
+// awaitIdentity waits while the queue of password hashes is full, which is no revocation.
+func (c *conn) awaitIdentity() {
+	for tries := 0; tries < 50 && c.err == nil && errors.Is(c.caller.Err(), access.ErrBusy); tries++ {
+		wait(c.ctx, 100*time.Millisecond)
 	}
 }
 
@@ -100,8 +130,12 @@ func (c *conn) writeMessages() {
 		if !c.caller.MayReceive(d.Channel()) {
 			c.requireSubscribe(familyOf(pubsub.Channel), [][]byte{d.Channel()})
 		}
+		hidden := d.Key() != nil && !c.mayReceiveEvent(d.Key())
 		if c.err != nil {
 			return
+		}
+		if hidden {
+			continue
 		}
 		if d.Kind == pubsub.Pattern {
 			w.push(4, "pmessage")

@@ -9,6 +9,8 @@
 //	server.go    listener, connection list, memory budgets     the Server
 //	conn*.go     parsing, rights, pipelines, replies           the connection's goroutine
 //	cmd_*.go     rows and plans, one group of commands each
+//	feed.go      the changes of keys, for tracking and events  the follower
+//	events*.go   keyspace events, and their setting            the Server
 //	script_*.go  EVAL, the script cache, optimistic jobs       a job: see job
 //
 // To add a command, add a row and a plan to the file of its group, a row to docs/reference/redis.md,
@@ -34,6 +36,8 @@
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
 //	Lua itself, a script's time limit           package script
 //	how messages reach a subscriber; its queue  conn_push.go; router/pubsub/subscriber.go
+//	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
+//	the names of keyspace events; their rights  events.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
 //	the threshold and length of SLOWLOG         cmd_slowlog.go (the router's own log: router/dispatch)

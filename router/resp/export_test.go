@@ -1,5 +1,7 @@
 package resp
 
+import "github.com/miruvor/miruvor/router/tracking"
+
 // Counting is how many wait for a walk over all keys that has not begun.
 func (s *Server) Counting() int {
 	s.keyCounter.mu.Lock()
@@ -45,3 +47,6 @@ func CommandNames() (names []string) {
 	}
 	return names
 }
+
+// Tracked describes the tracking table.
+func (s *Server) Tracked() tracking.Stats { return s.tracking.Stats() }

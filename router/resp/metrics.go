@@ -12,7 +12,12 @@ func (s *Server) Register(r prometheus.Registerer) {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_redis_" + name, Help: help},
 			func() float64 { return float64(value()) })
 	}
+	s.tracking.Register(r)
 	r.MustRegister(
+		counter("keyspace_events", "Keyspace events queued for subscribers, once for each subscription, before the check of rights.", s.stats.events.Load),
+		counter("feed_interruptions", "Times that changes were missed, so that caches were flushed and subscribers of keyspace events disconnected.", s.follower.interruptions.Load),
+		gauge("feed_failing", "1 while Redis clients need the changes of keys and the router cannot follow them.", s.follower.failing),
+		gauge("keyspace_subscribers", "Connections with subscriptions to keyspace events.", s.follower.countListeners),
 		counter("connections", "Connections of Redis clients that were accepted.", s.stats.accepted.Load),
 		counter("rejected_connections", "Redis connections rejected at --redis-max-clients.", s.stats.rejected.Load),
 		counter("commands", "Commands of Redis clients.", s.stats.commands.Load),

@@ -52,6 +52,14 @@ func fails(text string) reply {
 	return func(w *writer, _ []*kvpb.Response) { w.fail(text) }
 }
 
+// okUnless is the reply of a command that has run, and has returned an error reply or "".
+func okUnless(errText string) reply {
+	if errText != "" {
+		return fails(errText)
+	}
+	return replyOK
+}
+
 // get reads a key.
 func (p *planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 

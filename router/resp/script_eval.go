@@ -50,6 +50,7 @@ type scriptCall struct {
 	keys, args [][]byte
 	proto      int
 	readOnly   bool
+	tracking   *scriptTracking // nil without CLIENT TRACKING
 
 	buffered int             // bytes of the run's largest reply to redis.call, charged to the budget
 	used     map[string]bool // keys of the run; nil unless a quota applies
@@ -84,7 +85,10 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 	case readOnly && s.Shebang && !s.NoWrites:
 		return nil, "ERR Can not execute a script with write flag using *_ro command."
 	}
-	return &scriptCall{conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.proto, readOnly: readOnly || s.NoWrites}, ""
+	return &scriptCall{
+		conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.proto, readOnly: readOnly || s.NoWrites,
+		tracking: c.trackScript(),
+	}, ""
 }
 
 func parseCountedKeys(args [][]byte) (keys [][]byte, errText string) {
@@ -106,6 +110,9 @@ func (s *scriptCall) run(j *job) (err error) {
 	}
 	if s.conn.caller.Metered() {
 		s.used = map[string]bool{}
+	}
+	if s.tracking != nil {
+		s.tracking.beginRun()
 	}
 	server := s.conn.server
 	ctx, end := server.running.begin(j.ctx)
@@ -155,6 +162,9 @@ func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
 			return nil
 		}
 		size, err := j.execute(&step)
+		if err == nil && s.tracking != nil {
+			err = s.tracking.record(j, cmd, args)
+		}
 		if err != nil {
 			return err
 		}
@@ -221,6 +231,9 @@ func (s *scriptCall) allowed(args [][]byte) (allowed, known bool) {
 func (s *scriptCall) reply(w *writer, _ []*kvpb.Response) {
 	for _, in := range s.afterCommit {
 		in.run(s.conn, memoryWriter())
+	}
+	if s.tracking != nil {
+		s.tracking.commit()
 	}
 	w.raw(s.output)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/script"
+	"github.com/miruvor/miruvor/router/tracking"
 )
 
 // Config configures a Server.
@@ -36,6 +37,10 @@ type Config struct {
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// Mesh carries published messages and scripts; its hub comes from NewHub. Nil: they stay on this server.
 	Mesh *pubsub.Mesh
+	// Feed serves keyspace events and CLIENT TRACKING. Nil: they are refused, as below their feature level.
+	Feed Feed
+	// KeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
+	KeyspaceEvents string
 	// Recorder samples scripts and published messages, and ShardOf finds the shards of their keys.
 	// Without them these are not reported.
 	Recorder *load.Recorder
@@ -82,6 +87,9 @@ func (c Config) withDefaults() Config {
 	if c.Mesh == nil {
 		c.Mesh = pubsub.NewMesh(NewHub(c.MaxHeldBytes), pubsub.Config{})
 	}
+	if c.Feed == nil {
+		c.Feed = noFeed
+	}
 	if c.Recorder == nil {
 		c.Recorder = load.NewRecorder(time.Now())
 	}
@@ -103,7 +111,9 @@ func (c Config) validate() error {
 
 // CheckLimits checks the fields that flags set. It applies no defaults.
 func (c Config) CheckLimits() error {
-	switch {
+	switch _, knownClasses := parseEventClasses(c.KeyspaceEvents); {
+	case !knownClasses:
+		return fmt.Errorf("--redis-notify-keyspace-events is %q: give letters of A%s, such as KEA", c.KeyspaceEvents, classLetters)
 	case c.MaxClients < 1:
 		return fmt.Errorf("--redis-max-clients is %d: give a positive number", c.MaxClients)
 	case c.MaxHeldBytes < maxCommandBytes:
@@ -129,6 +139,9 @@ type Server struct {
 	engine     *script.Engine
 	scripts    *sharedScripts
 	running    runningScripts
+	tracking   *tracking.Table
+	events     eventSetting
+	follower   follower
 	started    time.Time
 
 	stopping  atomic.Bool
@@ -147,6 +160,7 @@ type stats struct {
 	commands, failed   atomic.Int64
 	bytesIn, bytesOut  atomic.Int64
 	cursorsLost        atomic.Int64
+	events             atomic.Int64 // once for each subscription
 }
 
 // New prepares a server. Serve must follow.
@@ -166,7 +180,10 @@ func New(c Config) (*Server, error) {
 	s.engine = script.NewEngine(script.Config{Log: c.Log, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)
 	s.running.all = map[*runningScript]bool{}
-	c.Mesh.Handle(s.runScriptOp)
+	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
+	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
+	s.follower = follower{server: s, listeners: map[*conn]struct{}{}}
+	c.Mesh.Handle(s.runRelayedOp)
 	return s, nil
 }
 
@@ -301,6 +318,13 @@ func (s *Server) Clients() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns)
+}
+
+// find returns the connection with an ID, or nil.
+func (s *Server) find(id int64) *conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.conns[id]
 }
 
 // list returns the connections that were not killed, in the order in which they came.

@@ -35,12 +35,14 @@ type command struct {
 
 	// One of these is set. plan produces requests, local replies in pipeline order, and alone runs
 	// after all earlier commands were answered. control runs at once and adds its own reply.
-	plan    func(p *planner, args [][]byte) reply
-	local   func(c *conn, w *writer, args [][]byte)
-	alone   func(c *conn, w *writer, args [][]byte)
-	control func(c *conn, q request)
-	solo    bool // a plan that shares its batch with no other command
-	ends    bool // the connection closes after the reply
+	// configure changes how later commands are planned, also inside EXEC, and returns the error reply or "".
+	plan      func(p *planner, args [][]byte) reply
+	local     func(c *conn, w *writer, args [][]byte)
+	alone     func(c *conn, w *writer, args [][]byte)
+	control   func(c *conn, q request)
+	configure func(c *conn, args [][]byte) string
+	solo      bool // a plan that shares its batch with no other command
+	ends      bool // the connection closes after the reply
 
 	needsJob        bool // a plan with derived requests
 	immediate       bool // runs between MULTI and EXEC too

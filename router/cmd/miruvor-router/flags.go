@@ -23,6 +23,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.Int64Var(&c.RedisMaxHeldBytes, "redis-max-held-bytes", 0, "maximum `bytes` of large commands and replies, over all Redis clients (default 1/8 of --memory, at most 256 MiB)")
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", defaults.RedisMaxCursors, "maximum stored SCAN `cursors`")
 	f.BoolVar(&c.RedisSplitMulti, "redis-split-multi", false, "run a MULTI over several tags as one transaction per tag instead of refusing it; it is then not atomic as a whole")
+	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "", "send these `classes` of keyspace events, such as KEA, until a client sets notify-keyspace-events")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "let FLUSHALL and FLUSHDB remove every key of the cluster")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")

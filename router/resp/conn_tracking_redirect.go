@@ -1,0 +1,125 @@
+package resp
+
+import (
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+const (
+	// maxInboxBytes bounds the invalidations that wait for one connection. Beyond it they become a flush.
+	maxInboxBytes = 1 << 20
+	// inboxKeyBytes is what a key takes there beside its name, if it has a message of its own.
+	inboxKeyBytes = 64
+)
+
+// inbox holds the invalidations that other connections have redirected to one.
+type inbox struct {
+	ready   chan struct{}
+	buffers *budget.Budget
+
+	mu       sync.Mutex
+	messages [][]string
+	bytes    int  // of messages, charged to buffers
+	all      bool // a flush replaces the messages
+	closed   bool
+}
+
+// redirect queues an invalidation for a connection, as sendInvalidation takes it. It reports whether
+// the connection exists.
+func (s *Server) redirect(id int64, keys []string) bool {
+	target := s.find(id)
+	if target == nil {
+		return false
+	}
+	if target.inbox.Load() == nil && target.inbox.CompareAndSwap(nil, &inbox{ready: make(chan struct{}, 1), buffers: &s.buffers}) {
+		target.interruptRead()
+	}
+	return target.inbox.Load().add(keys)
+}
+
+func (b *inbox) add(keys []string) (open bool) {
+	size := 0
+	for _, key := range keys {
+		size += len(key) + inboxKeyBytes
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case b.closed:
+		return false
+	case b.all:
+	case keys != nil && b.bytes+size <= maxInboxBytes && b.buffers.TryAcquire(size):
+		b.messages = append(b.messages, keys)
+		b.bytes += size
+	default:
+		b.buffers.Release(b.bytes)
+		b.messages, b.bytes = nil, 0
+		b.all = true
+	}
+	select {
+	case b.ready <- struct{}{}:
+	default:
+	}
+	return true
+}
+
+// take empties the inbox. The caller must release the bytes.
+func (b *inbox) take() (messages [][]string, bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	messages, bytes = b.messages, b.bytes
+	if b.all {
+		messages = [][]string{nil}
+	}
+	b.messages, b.bytes = nil, 0
+	b.all = false
+	return messages, bytes
+}
+
+// writeRedirected writes the inbox. AUTH may have changed the user since REDIRECT was checked.
+func (c *conn) writeRedirected(b *inbox) {
+	messages, bytes := b.take()
+	defer b.buffers.Release(bytes)
+	for _, keys := range messages {
+		if !c.mayReadAll(keys) {
+			c.writeInvalidation(nil, true)
+			return
+		}
+		c.writeInvalidation(keys, true)
+	}
+}
+
+func (c *conn) closeInbox() {
+	if c.inbox.CompareAndSwap(nil, &inbox{closed: true}) {
+		return
+	}
+	b := c.inbox.Load()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	b.buffers.Release(b.bytes)
+	b.messages, b.bytes = nil, 0
+}
+
+// interruptRead ends a read that began without a pusher, so that the next one has one.
+func (c *conn) interruptRead() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.interrupted = true
+	_ = c.net.SetReadDeadline(time.Now())
+}
+
+// resumeRead undoes interruptRead after a read has timed out, and reports whether it was called.
+func (c *conn) resumeRead() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.interrupted {
+		return false
+	}
+	c.interrupted = false
+	c.readDeadline = readDeadline{}
+	_ = c.net.SetReadDeadline(time.Time{})
+	return true
+}

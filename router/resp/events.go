@@ -1,0 +1,155 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/pubsub"
+)
+
+const (
+	keyspacePrefix = "__keyspace@0__:"
+	keyeventPrefix = "__keyevent@0__:"
+	// eventPatternPrefix begins every pattern that gets events. A program that subscribes to * wants
+	// what clients publish, and must neither get every write of the cluster nor be disconnected at a gap.
+	eventPatternPrefix = "__key"
+)
+
+// keyEvent is a name that Redis gives to a change.
+type keyEvent struct {
+	name  string
+	class eventClasses
+}
+
+var (
+	eventDel     = keyEvent{"del", classGeneric}
+	eventExpire  = keyEvent{"expire", classGeneric}
+	eventPersist = keyEvent{"persist", classGeneric}
+	eventExpired = keyEvent{"expired", classExpired}
+)
+
+// eventsOf returns the events of a change. The second is usually empty.
+func eventsOf(c *kvpb.Change) [2]keyEvent {
+	switch {
+	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
+		return [2]keyEvent{eventExpired}
+	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE:
+		return [2]keyEvent{eventDel}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE && c.ExpiryMs == 0:
+		return [2]keyEvent{eventPersist}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE:
+		return [2]keyEvent{eventExpire}
+	}
+	written := keyEvent{writeEventName(c.Cause), classString}
+	if c.ExpiryGiven {
+		return [2]keyEvent{written, eventExpire}
+	}
+	return [2]keyEvent{written}
+}
+
+func writeEventName(cause kvpb.ChangeCause) string {
+	switch cause {
+	case kvpb.ChangeCause_CHANGE_CAUSE_INCREMENT:
+		return "incrby"
+	case kvpb.ChangeCause_CHANGE_CAUSE_INCREMENT_FLOAT:
+		return "incrbyfloat"
+	case kvpb.ChangeCause_CHANGE_CAUSE_APPEND:
+		return "append"
+	case kvpb.ChangeCause_CHANGE_CAUSE_SET_RANGE:
+		return "setrange"
+	case kvpb.ChangeCause_CHANGE_CAUSE_SET_BIT:
+		return "setbit"
+	default: // also a write of a later release
+		return "set"
+	}
+}
+
+// publishEvents queues the events of changes for this router's subscribers (F15).
+func (s *Server) publishEvents(changes []*kvpb.Change) {
+	classes := s.events.classes()
+	if !classes.enabled() || s.follower.countListeners() == 0 {
+		return
+	}
+	hub, delivered := s.config.Mesh.Hub(), int64(0)
+	for _, change := range changes {
+		for _, e := range eventsOf(change) {
+			if classes&e.class == 0 {
+				continue
+			}
+			if classes&classKeyspace != 0 {
+				channel := slices.Concat([]byte(keyspacePrefix), change.Key)
+				delivered += hub.PublishEvent(eventPatternPrefix, channel, []byte(e.name), channel[len(keyspacePrefix):])
+			}
+			if classes&classKeyevent != 0 {
+				key := bytes.Clone(change.Key)
+				delivered += hub.PublishEvent(eventPatternPrefix, []byte(keyeventPrefix+e.name), key, key)
+			}
+		}
+	}
+	s.stats.events.Add(delivered)
+}
+
+// getsEvents reports whether a subscription can match the channel of an event.
+func (f family) getsEvents(name []byte) bool {
+	literal := name
+	if f.kind == pubsub.Pattern {
+		literal = glob(name).prefix()
+	}
+	if f.kind == pubsub.ShardChannel || !bytes.HasPrefix(literal, []byte(eventPatternPrefix)) {
+		return false
+	}
+	return slices.ContainsFunc([]string{keyspacePrefix, keyeventPrefix}, func(prefix string) bool {
+		return bytes.HasPrefix(literal, []byte(prefix)) || len(literal) < len(name) && bytes.HasPrefix([]byte(prefix), literal)
+	})
+}
+
+// beginListening precedes a subscription that gets events. It returns the error reply or "".
+func (c *conn) beginListening() string {
+	if c.subscriber.listening {
+		return ""
+	}
+	c.server.syncEvents()
+	if err := c.server.follower.addListener(c); err != nil {
+		return textOfError(err)
+	}
+	c.subscriber.listening = true
+	c.subscriber.readable, _ = c.caller.ReadableSpans() // without any it can lose none
+	return ""
+}
+
+// endListeningIfUnused follows every change of the subscriptions.
+func (c *conn) endListeningIfUnused() {
+	if s := c.subscriber; s != nil && s.listening && s.eventNames == 0 {
+		s.listening = false
+		c.server.follower.removeListener(c)
+	}
+}
+
+// checkEventRights fails the connection if it gets events and may read fewer keys than before.
+// Otherwise the events of those keys would just stop.
+func (c *conn) checkEventRights() {
+	s := c.subscriber
+	if !s.listening || c.err != nil {
+		return
+	}
+	c.awaitIdentity()
+	readable, _ := c.caller.ReadableSpans()
+	if !readable.Covers(s.readable) && c.server.events.classes().enabled() {
+		c.caller.AuditRefusal("subscribe", "the user has lost the right to read keys whose events it has subscribed to")
+		c.err = errRevoked
+	}
+	s.readable = readable
+}
+
+// mayReceiveEvent checks the key of an event. The channel is checked as for any message.
+func (c *conn) mayReceiveEvent(key []byte) bool {
+	if c.caller.MayRead(key) {
+		return true
+	}
+	if !c.subscriber.readable.Contains(key) {
+		return false
+	}
+	c.checkEventRights()
+	return c.err == nil && c.caller.MayRead(key)
+}

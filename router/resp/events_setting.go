@@ -1,0 +1,137 @@
+package resp
+
+import (
+	"encoding/binary"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// eventClasses is a value of notify-keyspace-events. Each bit stands for a letter of classLetters.
+type eventClasses uint16
+
+// classLetters has the order in which Redis prints them. Routers exchange the bits, so it is fixed.
+const classLetters = "g$lshzxetdnKEm"
+
+const (
+	classGeneric  eventClasses = 1 << 0
+	classString   eventClasses = 1 << 1
+	classExpired  eventClasses = 1 << 6
+	classNew      eventClasses = 1 << 10
+	classKeyspace eventClasses = 1 << 11
+	classKeyevent eventClasses = 1 << 12
+	// classesOfA are those for which the letter A stands.
+	classesOfA eventClasses = 1<<10 - 1
+)
+
+func parseEventClasses[T string | []byte](text T) (classes eventClasses, ok bool) {
+	for i := range len(text) {
+		switch bit := strings.IndexByte(classLetters, text[i]); {
+		case text[i] == 'A':
+			classes |= classesOfA
+		case bit < 0:
+			return 0, false
+		default:
+			classes |= 1 << bit
+		}
+	}
+	return classes, true
+}
+
+func (c eventClasses) String() string {
+	var text []byte
+	if c&classesOfA == classesOfA {
+		text = append(text, 'A')
+		c &^= classesOfA | classNew // as in Redis 7.0
+	}
+	for bit := range len(classLetters) {
+		if c&(1<<bit) != 0 {
+			text = append(text, classLetters[bit])
+		}
+	}
+	return string(text)
+}
+
+// enabled reports whether any event is sent.
+func (c eventClasses) enabled() bool {
+	return c&(classKeyspace|classKeyevent) != 0 && c&(classGeneric|classString|classExpired) != 0
+}
+
+// eventSetting is this router's copy of notify-keyspace-events.
+//
+// A client may set it on one router and subscribe on another, and routers store nothing. So they
+// exchange their copies, and the one that was set last wins. A router that starts has the value of
+// its flag until it hears of a CONFIG SET.
+type eventSetting struct {
+	mu    sync.Mutex
+	value eventClasses
+	stamp uint64 // orders the CONFIG SETs of all routers; zero for the flag
+}
+
+func (s *eventSetting) classes() eventClasses {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.value
+}
+
+// set wins over every copy that this router has seen, whatever the clocks say.
+func (s *eventSetting) set(value eventClasses) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.value = value
+	s.stamp = max(s.stamp+1, uint64(time.Now().UnixNano()))
+}
+
+const (
+	encodedSettingBytes = 8 + 2
+	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
+	maxSettingDelay = time.Second
+)
+
+func (s *eventSetting) encode() []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
+}
+
+// adopt takes another router's copy if it is newer. It reports whether subscribers should have had
+// events of its classes by now.
+func (s *eventSetting) adopt(encoded []byte) (missed bool) {
+	if len(encoded) < encodedSettingBytes {
+		return false
+	}
+	stamp, value := binary.BigEndian.Uint64(encoded), eventClasses(binary.BigEndian.Uint16(encoded[8:]))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if stamp == 0 || stamp < s.stamp || stamp == s.stamp && value <= s.value {
+		return false
+	}
+	missed = value&^s.value != 0 && time.Since(time.Unix(0, int64(stamp))) > maxSettingDelay
+	s.stamp, s.value = stamp, value
+	return missed
+}
+
+// syncEvents exchanges the setting with all routers that answer in time.
+func (s *Server) syncEvents() {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_SHARE_EVENT_SETTING, Payload: s.events.encode()}
+	for _, encoded := range s.config.Mesh.Start(op).Wait().Names {
+		s.adoptEvents(encoded)
+	}
+}
+
+func (s *Server) adoptEvents(encoded []byte) {
+	if s.events.adopt(encoded) {
+		s.follower.reportGap()
+	}
+}
+
+// runRelayedOp serves the operations of all routers that concern no subscription.
+func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
+	if op.Verb != relaypb.Verb_VERB_SHARE_EVENT_SETTING {
+		return s.runScriptOp(op)
+	}
+	s.adoptEvents(op.Payload)
+	return &relaypb.Result{Names: [][]byte{s.events.encode()}}
+}

@@ -1,0 +1,252 @@
+package resp
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Feed follows the changes of all keys, without their values, until ctx ends or one may be missed.
+// It calls send from one goroutine. No change that is committed after the first call is left out;
+// that call may have no changes. An error with REASON_UNIMPLEMENTED means too low a feature level.
+type Feed func(ctx context.Context, send func([]*kvpb.Change)) error
+
+func noFeed(context.Context, func([]*kvpb.Change)) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server has no change feed")
+}
+
+const (
+	// feedStartTime is how long connections that can do without the feed wait for its start.
+	feedStartTime = 2 * time.Second
+	// feedWaitTime is how long a subscriber waits for a feed that it needs. An election fits into it.
+	feedWaitTime = 5 * time.Second
+	// The pause after a failure doubles between these.
+	minFeedPause = 50 * time.Millisecond
+	maxFeedPause = 2 * time.Second
+	// feedTick is the period of flushes without the feed, and of comparing settings with other routers.
+	feedTick = 5 * time.Second
+)
+
+// follower runs the Feed while a connection needs it, and passes the changes to the tracking table
+// and to the subscribers of keyspace events. Each router follows for its own connections only.
+//
+// After a failure it starts again at the present. Neither kind of connection may miss a change
+// silently, so at the failure and at the new start caches are flushed and subscribers disconnected.
+type follower struct {
+	server        *Server
+	interruptions atomic.Int64
+
+	mu        sync.Mutex
+	users     int
+	run       *feedRun           // the newest; it is ending if there are no users
+	listeners map[*conn]struct{} // subscribers of keyspace events; each is a user
+}
+
+// feedRun lasts from the first user until the last has left. follower.mu guards its state.
+type feedRun struct {
+	cancel func()
+	began  time.Time
+	ended  chan struct{}
+
+	following bool
+	err       error         // of the last attempt; nil while following
+	changed   chan struct{} // closed and replaced with the state
+}
+
+// acquire makes the feed run until release.
+func (f *follower) acquire() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.users++
+	if f.users > 1 {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	previous := f.run
+	r := &feedRun{cancel: cancel, began: time.Now(), ended: make(chan struct{}), changed: make(chan struct{})}
+	f.run = r
+	go func() {
+		defer close(r.ended)
+		if previous != nil {
+			<-previous.ended // or both would send events
+		}
+		var ticking sync.WaitGroup
+		ticking.Go(func() { f.tick(ctx) })
+		f.follow(ctx, r)
+		ticking.Wait()
+	}()
+}
+
+func (f *follower) release() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.users--
+	if f.users == 0 {
+		f.run.cancel()
+	}
+}
+
+func (f *follower) follow(ctx context.Context, r *feedRun) {
+	s := f.server
+	for pause := minFeedPause; ctx.Err() == nil; pause = min(2*pause, maxFeedPause) {
+		started := false
+		err := s.config.Feed(ctx, func(changes []*kvpb.Change) {
+			if !started {
+				started = true
+				f.setState(r, nil)
+			}
+			s.tracking.Apply(changes)
+			s.publishEvents(changes)
+		})
+		if started {
+			pause = minFeedPause
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		if f.setState(r, err) {
+			f.warn(err)
+		}
+		wait(ctx, pause)
+	}
+	s.tracking.SetCurrent(false)
+}
+
+// setState records the start of an attempt, or its error. It reports the first of a series of errors.
+func (f *follower) setState(r *feedRun, err error) (first bool) {
+	following := err == nil
+	f.server.tracking.SetCurrent(following)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if r.following && !following {
+		f.interruptions.Add(1)
+	}
+	if r.following != following && r == f.run {
+		f.disconnectListeners()
+	}
+	first = !following && r.err == nil
+	r.following, r.err = following, err
+	close(r.changed)
+	r.changed = make(chan struct{})
+	return first
+}
+
+func (f *follower) warn(err error) {
+	unneeded := unsupported(err) && !f.server.events.classes().enabled()
+	if !unneeded && kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+		f.server.config.Log.Warn("cannot follow the changes of keys; Redis clients cache nothing and get no keyspace events for now", "cause", err)
+	}
+}
+
+func unsupported(err error) bool {
+	return kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED
+}
+
+// disconnectListeners tells subscribers of a gap in the only way that the protocol has. It needs f.mu.
+func (f *follower) disconnectListeners() {
+	if !f.server.events.classes().enabled() {
+		return // they get only what clients publish on these channels
+	}
+	for c := range f.listeners {
+		c.Kill()
+	}
+}
+
+func (f *follower) tick(ctx context.Context) {
+	for wait(ctx, feedTick); ctx.Err() == nil; wait(ctx, feedTick) {
+		f.server.tracking.RepeatFlush()
+		if f.countListeners() > 0 {
+			f.server.syncEvents()
+		}
+	}
+}
+
+var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
+
+// await waits for the feed, which the caller must have acquired. It returns why the feed does not
+// run. A caller that does not need it waits only for the first attempt of a run.
+func (f *follower) await(ctx context.Context, needed bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.awaitLocked(ctx, needed)
+}
+
+// awaitLocked releases f.mu while it waits.
+func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
+	r := f.run
+	deadline := r.began.Add(feedStartTime)
+	if needed {
+		deadline = time.Now().Add(feedWaitTime)
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for !r.following {
+		switch {
+		case r.err != nil && (!needed || unsupported(r.err) || ctx.Err() != nil):
+			return r.err
+		case ctx.Err() != nil:
+			return errFeedLate
+		}
+		changed := r.changed
+		f.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		f.mu.Lock()
+	}
+	return nil
+}
+
+// addListener returns once no later event can be missed silently. It fails if events are enabled
+// and a shard is unavailable. Below the feature level it succeeds, as SUBSCRIBE does without a feed.
+func (f *follower) addListener(c *conn) error {
+	f.acquire()
+	needed := f.server.events.classes().enabled()
+	f.mu.Lock()
+	err := f.awaitLocked(c.clientCtx, needed)
+	if !needed || unsupported(err) {
+		err = nil
+	}
+	if err == nil {
+		f.listeners[c] = struct{}{}
+	}
+	f.mu.Unlock()
+	if err != nil {
+		f.release()
+	}
+	return err
+}
+
+func (f *follower) removeListener(c *conn) {
+	f.mu.Lock()
+	delete(f.listeners, c)
+	f.mu.Unlock()
+	f.release()
+}
+
+// reportGap disconnects the subscribers.
+func (f *follower) reportGap() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.disconnectListeners()
+}
+
+func (f *follower) countListeners() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return int64(len(f.listeners))
+}
+
+// failing is 1 while connections need the feed and it does not run.
+func (f *follower) failing() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.users > 0 && f.run.err != nil {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,277 @@
+package tracking
+
+import (
+	"maps"
+	"math"
+	"slices"
+)
+
+const (
+	// maxTakenBytes bounds the keys that have left the table and wait for a slow connection.
+	maxTakenBytes = 32 << 10
+	// unknownVersion is above every version that a read has shown.
+	unknownVersion = math.MaxUint64
+)
+
+// Client is the cache of one connection. Only one goroutine at a time may call its methods.
+type Client struct {
+	table     *Table
+	broadcast bool // it is told of all keys with its prefixes, whether or not it has read them
+	prefixes  []string
+	ready     chan struct{}
+
+	// Guarded by table.mu.
+	keys     map[string]*Entry
+	mostKeys int      // that keys has held, for which it still has memory
+	marked   []*Entry // in the order of their first changes
+	bytes    int      // of keys
+	flushDue bool     // it has no keys and gets none until Take; also after Close
+}
+
+// Entry is a key that one client may have cached.
+type Entry struct {
+	key            string
+	client         *Client
+	next, previous *Entry // of other clients, for the same key
+
+	// Versions, which only the client's goroutine uses.
+	shown  uint64 // by its first read; zero if the key was absent or the version is unknown
+	forced uint64 // counts as a change, although Apply may not have seen it
+	own    uint64 // its last write, whose change is not to be reported
+	// scripted keeps shown at zero: a script may have seen an older version than the first read.
+	scripted bool
+
+	// Since the last Take.
+	changes int
+	newest  uint64 // version among them
+	marked  bool
+}
+
+// NewClient returns a client, which must be closed.
+func (t *Table) NewClient(broadcast bool) *Client {
+	c := &Client{table: t, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.clients[c] = struct{}{}
+	return c
+}
+
+// AddPrefixes adds all prefixes, or none if they do not fit.
+func (c *Client) AddPrefixes(prefixes []string) bool {
+	t, size := c.table, 0
+	for _, prefix := range prefixes {
+		size += prefixBytes + len(prefix)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.prefixBytes+size > t.maxBytes/2 {
+		return false
+	}
+	for t.keyBytes+t.prefixBytes+size > t.maxBytes {
+		t.flush(t.largest(c), Full)
+	}
+	for _, prefix := range prefixes {
+		if at, has := slices.BinarySearch(c.prefixes, prefix); !has {
+			c.prefixes = slices.Insert(c.prefixes, at, prefix)
+			t.addPrefix(c, prefix)
+		}
+	}
+	return true
+}
+
+// Prefixes returns the prefixes, sorted. They must not be changed.
+func (c *Client) Prefixes() []string { return c.prefixes }
+
+// WillRead must be called before a read is sent. If it returns an entry, Show may follow.
+func (c *Client) WillRead(key []byte) *Entry {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.current {
+		c.force(key, unknownVersion)
+		return nil
+	}
+	if c.broadcast {
+		return nil
+	}
+	if e, added := t.add(c, key); added {
+		return e
+	}
+	return nil // the client may still hold what an earlier read has shown
+}
+
+// Show records the version that the read has returned. Changes up to it are then not reported:
+// otherwise a read that follows a write would often be invalidated by that very write.
+func (e *Entry) Show(version uint64) {
+	if !e.scripted {
+		e.shown = version
+	}
+}
+
+// Now returns the moment for HasRead.
+func (c *Client) Now() Moment {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	return c.table.sequence
+}
+
+// HasRead replaces WillRead if the key is not known beforehand, as in a script. The read must
+// have been sent after since. The key counts as changed if it may have changed since then.
+func (c *Client) HasRead(key []byte, since Moment) {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.current && c.broadcast:
+	case t.current && *t.stripeOf(key) <= since:
+		if e, _ := t.add(c, key); e != nil {
+			e.shown, e.scripted = 0, true
+		}
+	default:
+		c.force(key, unknownVersion)
+	}
+}
+
+// Wrote invalidates a key that the client itself has written, without waiting for the change. So
+// the client's next read cannot hit the old value. The version is zero if it is unknown.
+func (c *Client) Wrote(key []byte, version uint64) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if !c.tracks(key) {
+		return
+	}
+	if version == 0 {
+		c.force(key, unknownVersion)
+	} else if e := c.force(key, version); e != nil {
+		e.own = version
+	}
+}
+
+// Ignore keeps the change with exactly this version from being reported. It must be the client's own.
+func (c *Client) Ignore(key []byte, version uint64) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if !c.tracks(key) {
+		return
+	}
+	if e, _ := c.table.add(c, key); e != nil {
+		e.own = version
+	}
+}
+
+// Flush makes the next Take report that the whole cache must be dropped.
+func (c *Client) Flush() {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	c.table.flush(c, Connection)
+}
+
+// Ready is signaled when Take may have something to report.
+func (c *Client) Ready() <-chan struct{} { return c.ready }
+
+// Due is at least the number of calls of Take that report what is marked now.
+func (c *Client) Due() int {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if c.flushDue {
+		return 1
+	}
+	return len(c.marked)
+}
+
+// Take returns stale keys and stops tracking them, or reports that all keys must be dropped. It
+// has looked at so many marked keys. No read of the client may be in flight or unanswered.
+func (c *Client) Take() (stale []string, all bool, looked int) {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c.flushDue {
+		c.flushDue = false
+		return nil, true, 0
+	}
+	for size := 0; looked < len(c.marked) && size < maxTakenBytes; looked++ {
+		e := c.marked[looked]
+		c.marked[looked] = nil
+		size += entryBytes + len(e.key)
+		isStale := e.stale()
+		if isStale {
+			stale = append(stale, e.key)
+		}
+		e.changes, e.forced, e.marked = 0, 0, false
+		// A key with a prefix needs its entry only to recognize the client's own change.
+		if c.broadcast && e.own <= e.newest || !c.broadcast && isStale {
+			t.remove(e)
+		}
+	}
+	c.marked = c.marked[looked:]
+	t.invalidations += int64(len(stale))
+	c.trim()
+	return stale, false, looked
+}
+
+// Close removes the client. It reports whether the client may have cached something.
+func (c *Client) Close() (mayCache bool) {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	mayCache = c.broadcast || c.flushDue || len(c.keys) > 0
+	t.removeKeys(c)
+	for _, prefix := range c.prefixes {
+		t.removePrefix(c, prefix)
+	}
+	c.prefixes = nil
+	c.flushDue = true
+	delete(t.clients, c)
+	return mayCache
+}
+
+// The methods below need table.mu.
+
+func (c *Client) tracks(key []byte) bool {
+	if !c.broadcast {
+		return c.keys[string(key)] != nil
+	}
+	return slices.ContainsFunc(c.prefixes, func(prefix string) bool {
+		return len(prefix) <= len(key) && string(key[:len(prefix)]) == prefix
+	})
+}
+
+func (c *Client) force(key []byte, version uint64) *Entry {
+	e, _ := c.table.add(c, key)
+	if e != nil {
+		e.forced = max(e.forced, version)
+		e.mark()
+	}
+	return e
+}
+
+// trim frees the memory that a map or a slice keeps after it has shrunk.
+func (c *Client) trim() {
+	if len(c.marked) == 0 {
+		c.marked = nil
+	}
+	if c.mostKeys > 64 && len(c.keys) < c.mostKeys/4 {
+		c.keys = maps.Collect(maps.All(c.keys))
+		c.mostKeys = len(c.keys)
+	}
+}
+
+func (c *Client) signal() {
+	select {
+	case c.ready <- struct{}{}:
+	default:
+	}
+}
+
+func (e *Entry) mark() {
+	if !e.marked {
+		e.marked = true
+		e.client.marked = append(e.client.marked, e)
+		e.client.signal()
+	}
+}
+
+func (e *Entry) stale() bool {
+	onlyOwn := e.changes == 1 && e.newest == e.own
+	return e.forced > e.shown || e.changes > 0 && e.newest > e.shown && !onlyOwn
+}

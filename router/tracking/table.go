@@ -1,0 +1,234 @@
+package tracking
+
+import (
+	"hash/maphash"
+	"sync"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// entryBytes is about what a key of one client takes beside its name, with its slots in two maps.
+	entryBytes = 240
+	// prefixBytes is the same for a prefix.
+	prefixBytes = 320
+	// stripes is the length of Table.recent. A script's read is invalidated needlessly if another
+	// key of its stripe changes while it runs: 1 in 80 for 2 ms at 100,000 writes per second.
+	stripes = 1 << 14
+)
+
+// Table holds the tracked keys of a router. It is safe for concurrent use.
+//
+// Redis reads a key, remembers it and changes it on one thread. Here a read and the changes of its
+// key reach the router on separate ways, in any order. A cached value never stays stale because (F16, F17):
+//
+//  1. A key enters the table before its read is sent. A change that came earlier was committed
+//     before the read began, so the read shows it. A change that comes later finds the key.
+//  2. A change only marks the key. Its connection takes the marked keys while it has no read in
+//     flight, so an invalidation never overtakes the reply that it concerns.
+//  3. What the table cannot know counts as changed. When changes stop or resume, or a client's
+//     keys do not fit, that client is told to drop its whole cache. Without changes, every read
+//     is invalidated at once.
+type Table struct {
+	maxBytes int
+	seed     maphash.Seed
+
+	mu       sync.Mutex
+	current  bool              // changes arrive
+	keys     map[string]*Entry // the first entry of each key
+	prefixes map[string]map[*Client]struct{}
+	lengths  map[int]int // counts the prefixes of each length
+	clients  map[*Client]struct{}
+	// Changes are numbered as they arrive. recent holds the last number for each stripe of keys.
+	sequence Moment
+	recent   []Moment
+
+	keyBytes, prefixBytes int
+	entries               int
+	invalidations         int64
+	flushes               [numCauses]int64
+}
+
+// Moment is a point in the changes that a table has seen.
+type Moment uint64
+
+// Cause is why a client must drop its whole cache.
+type Cause uint8
+
+const (
+	// Full means that the table had no room.
+	Full Cause = iota
+	// Interrupted means that changes may be missing.
+	Interrupted
+	// Connection means that the client's own commands or its rights require it.
+	Connection
+	numCauses
+)
+
+// NewTable returns a table that gets no changes yet. Prefixes may take half of maxBytes.
+func NewTable(maxBytes int) *Table {
+	return &Table{
+		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
+		lengths: map[int]int{}, clients: map[*Client]struct{}{}, recent: make([]Moment, stripes),
+	}
+}
+
+// SetCurrent says whether every change from now on will reach Apply without delay.
+func (t *Table) SetCurrent(current bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.current == current {
+		return
+	}
+	t.current = current
+	for c := range t.clients {
+		t.flush(c, Interrupted)
+	}
+}
+
+// RepeatFlush flushes the clients with prefixes again while the table is not current. They may
+// fill their caches through other connections, whose reads the table does not see.
+func (t *Table) RepeatFlush() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.clients {
+		if !t.current && c.broadcast {
+			t.flush(c, Interrupted)
+		}
+	}
+}
+
+// Apply marks the keys of committed changes. It never waits for a client, and keeps no argument.
+func (t *Table) Apply(changes []*kvpb.Change) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.clients) == 0 {
+		return
+	}
+	for _, change := range changes {
+		t.sequence++
+		*t.stripeOf(change.Key) = t.sequence
+		t.addForPrefixes(change.Key)
+		for e := t.keys[string(change.Key)]; e != nil; e = e.next {
+			e.changes++
+			e.newest = max(e.newest, change.Version)
+			e.mark()
+		}
+	}
+}
+
+// The methods below need t.mu.
+
+func (t *Table) stripeOf(key []byte) *Moment { return &t.recent[maphash.Bytes(t.seed, key)%stripes] }
+
+func (t *Table) addForPrefixes(key []byte) {
+	for length := range t.lengths {
+		if length > len(key) {
+			continue
+		}
+		for c := range t.prefixes[string(key[:length])] {
+			t.add(c, key)
+		}
+	}
+}
+
+// add returns the entry of a client for a key. It returns nil if a flush of the client is due,
+// which covers the key.
+func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
+	if e := c.keys[string(key)]; e != nil {
+		return e, false
+	}
+	size := entryBytes + len(key)
+	for !c.flushDue && t.keyBytes+t.prefixBytes+size > t.maxBytes {
+		t.flush(t.largest(c), Full)
+	}
+	if c.flushDue {
+		return nil, false
+	}
+	e = &Entry{client: c, next: t.keys[string(key)]}
+	if e.next != nil {
+		e.key = e.next.key
+		e.next.previous = e
+	} else {
+		e.key = string(key)
+	}
+	t.keys[e.key] = e
+	c.keys[e.key] = e
+	c.mostKeys = max(c.mostKeys, len(c.keys))
+	c.bytes += size
+	t.keyBytes += size
+	t.entries++
+	return e, true
+}
+
+// largest returns the client whose flush frees the most, so that it cannot push out the others.
+func (t *Table) largest(found *Client) *Client {
+	for c := range t.clients {
+		if c.bytes > found.bytes {
+			found = c
+		}
+	}
+	return found
+}
+
+func (t *Table) remove(e *Entry) {
+	switch {
+	case e.previous != nil:
+		e.previous.next = e.next
+	case e.next != nil:
+		t.keys[e.key] = e.next
+	default:
+		delete(t.keys, e.key)
+	}
+	if e.next != nil {
+		e.next.previous = e.previous
+	}
+	e.next, e.previous = nil, nil
+	size := entryBytes + len(e.key)
+	delete(e.client.keys, e.key)
+	e.client.bytes -= size
+	t.keyBytes -= size
+	t.entries--
+}
+
+// flush frees the keys of a client at once, even if its connection is blocked.
+func (t *Table) flush(c *Client, cause Cause) {
+	if c.flushDue {
+		return
+	}
+	t.removeKeys(c)
+	t.flushes[cause]++
+	c.flushDue = true
+	c.signal()
+}
+
+func (t *Table) removeKeys(c *Client) {
+	for _, e := range c.keys {
+		t.remove(e)
+	}
+	c.keys = map[string]*Entry{}
+	c.mostKeys = 0
+	c.marked = nil
+}
+
+func (t *Table) addPrefix(c *Client, prefix string) {
+	if t.prefixes[prefix] == nil {
+		t.prefixes[prefix] = map[*Client]struct{}{}
+		t.lengths[len(prefix)]++
+	}
+	t.prefixes[prefix][c] = struct{}{}
+	t.prefixBytes += prefixBytes + len(prefix)
+}
+
+func (t *Table) removePrefix(c *Client, prefix string) {
+	t.prefixBytes -= prefixBytes + len(prefix)
+	delete(t.prefixes[prefix], c)
+	if len(t.prefixes[prefix]) > 0 {
+		return
+	}
+	delete(t.prefixes, prefix)
+	t.lengths[len(prefix)]--
+	if t.lengths[len(prefix)] == 0 {
+		delete(t.lengths, len(prefix))
+	}
+}
