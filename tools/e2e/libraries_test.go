@@ -41,12 +41,12 @@ func TestEndToEndRedisLibrariesRunUnchanged(t *testing.T) {
 		main := filepath.Join(dir, "node", "main.js")
 		installLibraries(t, filepath.Dir(main), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
 		t.Run("ioredis", func(t *testing.T) { check(t, "lock limiter pubsub", "node", main, "ioredis") })
-		t.Run("node-redis", func(t *testing.T) { check(t, "limiter sessions cache pubsub sharded", "node", main, "node-redis") })
+		t.Run("node-redis", func(t *testing.T) { check(t, "limiter sessions cache tracking pubsub sharded", "node", main, "node-redis") })
 	})
 	t.Run("go-redis", func(t *testing.T) {
 		program := filepath.Join(dir, "program")
 		installLibraries(t, filepath.Join(dir, "go"), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program)
-		check(t, "lock limiter sessions cache pubsub", program)
+		check(t, "lock limiter sessions cache pubsub events tracking", program)
 	})
 	t.Run("redis-py", func(t *testing.T) {
 		py := tool(t, "/usr/bin/python3") // Debian's, which finds Debian's packages

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
 )
 
 var (
@@ -30,7 +32,7 @@ func connect(port string) *redis.Client {
 }
 
 func main() {
-	for _, check := range []func() string{lock, limiter, sessions, caching, pubsub} {
+	for _, check := range []func() string{lock, limiter, sessions, caching, pubsub, events, tracking} {
 		fmt.Println(check())
 	}
 }
@@ -83,6 +85,63 @@ func pubsub() string {
 	must(a.Publish(ctx, "go:news", "hello").Result())
 	equal((<-subscription.Channel()).Payload, "hello")
 	return "pubsub"
+}
+
+// events enables them on one router, and listens on the other.
+func events() string {
+	succeeds(a.ConfigSet(ctx, "notify-keyspace-events", "Ex").Err())
+	subscription := b.Subscribe(ctx, "__keyevent@0__:expired")
+	must(subscription.Receive(ctx))
+	succeeds(a.Set(ctx, "go:expiring", 1, 50*time.Millisecond).Err())
+	within, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for must(subscription.ReceiveMessage(within)).Payload != "go:expiring" {
+	}
+	return "events"
+}
+
+// tracking caches with rueidis on one router, and writes on the other.
+func tracking() string {
+	for i, options := range [][]string{nil, {"BCAST", "PREFIX", "rueidis:"}} {
+		c := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"127.0.0.1:" + os.Args[2]}, ClientTrackingOptions: options}))
+		defer c.Close()
+		var keys []string
+		for n := range 8 {
+			keys = append(keys, fmt.Sprintf("rueidis:%d:%d", i, n))
+		}
+		// expectCached waits until all keys are served from the cache with this value.
+		expectCached := func(want string) {
+			for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+				hits := 0
+				for _, message := range must(rueidis.MGetCache(c, ctx, time.Hour, keys)) {
+					if got, _ := message.ToString(); got == want && message.IsCacheHit() {
+						hits++
+					}
+				}
+				if hits == len(keys) || time.Now().After(deadline) {
+					equal(hits, len(keys))
+					return
+				}
+			}
+		}
+		expectCached("")
+		for round := 1; round <= 5; round++ {
+			var writes sync.WaitGroup
+			for _, key := range keys {
+				writes.Go(func() {
+					for range 5 { // the reads race with the writes
+						succeeds(a.Incr(ctx, key).Err())
+						succeeds(c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Hour).NonRedisError())
+					}
+				})
+			}
+			writes.Wait()
+			expectCached(strconv.Itoa(5 * round))
+		}
+		succeeds(a.Del(ctx, keys...).Err())
+		expectCached("")
+	}
+	return "tracking"
 }
 
 func concurrently(n int, f func(*redis.Client)) {

@@ -9,7 +9,7 @@ import { RedisStore } from 'connect-redis'
 import Redis from 'ioredis'
 import Keyv from 'keyv'
 import limiters from 'rate-limiter-flexible'
-import { createClient } from 'redis'
+import { BasicClientSideCache, createClient } from 'redis'
 import Redlock from 'redlock'
 import { Server } from 'socket.io'
 import { io } from 'socket.io-client'
@@ -64,6 +64,28 @@ async function cache() {
   assert.equal(await a.has('page'), false)
 }
 
+// tracking caches on one router, and writes on the other.
+async function tracking() {
+  const clientSideCache = new BasicClientSideCache()
+  const cached = await createClient({ url: urls[1], RESP: 3, clientSideCache }).connect()
+  async function expectCached(want) {
+    for (const deadline = Date.now() + 60_000; ; await sleep(1)) {
+      const hits = clientSideCache.stats().hitCount
+      if ((await cached.get('node:tracked')) === want && clientSideCache.stats().hitCount > hits) return
+      assert(Date.now() < deadline, `safety violation: the cache never has ${want}`)
+    }
+  }
+  await expectCached(null)
+  for (let round = 1; round <= 10; round++) {
+    await concurrently(10, (i) => (i ? cached.get('node:tracked') : clients[0].incr('node:tracked')))
+    await expectCached(String(5 * round))
+  }
+  await cached.set('node:tracked', 'own')
+  assert.equal(await cached.get('node:tracked'), 'own', 'safety violation: the client has not read its own write')
+  await clients[0].pExpire('node:tracked', 50)
+  await expectCached(null)
+}
+
 async function broadcast(adapter) {
   const options = { key: driver, channelPrefix: driver, requestsTimeout: 60_000 }
   const [a, b] = await concurrently(2, async (i) => {
@@ -82,7 +104,7 @@ async function broadcast(adapter) {
 const pubsub = () => broadcast(createAdapter)
 const sharded = () => broadcast(createShardedAdapter)
 
-for (const check of driver === 'ioredis' ? [lock, limiter, pubsub] : [limiter, sessions, cache, pubsub, sharded]) {
+for (const check of driver === 'ioredis' ? [lock, limiter, pubsub] : [limiter, sessions, cache, tracking, pubsub, sharded]) {
   await check()
   console.log(check.name)
 }
