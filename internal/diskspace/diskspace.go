@@ -10,11 +10,11 @@ import (
 )
 
 // Space is the size of a file system. Both fields are zero if it reports none,
-// as ramfs and some FUSE file systems do.
+// as ramfs and some FUSE file systems do. Both leave out the free blocks that are
+// reserved for root, so the share in use is the one that df shows.
 type Space struct {
 	CapacityBytes uint64
-	// FreeBytes leaves out what is reserved for root.
-	FreeBytes uint64
+	FreeBytes     uint64
 }
 
 // Of measures the file system that holds path.
@@ -30,7 +30,8 @@ func Of(path string) (Space, error) {
 // transfer, which on FUSE can be 256 times larger.
 func fromStatfs(fs *unix.Statfs_t) Space {
 	unit := uint64(cmp.Or(fs.Frsize, fs.Bsize))
-	return Space{CapacityBytes: fs.Blocks * unit, FreeBytes: fs.Bavail * unit}
+	reserved := fs.Bfree - min(fs.Bavail, fs.Bfree)
+	return Space{CapacityBytes: (fs.Blocks - min(reserved, fs.Blocks)) * unit, FreeBytes: fs.Bavail * unit}
 }
 
 // Below reports whether fewer than that many bytes are known to be free.
