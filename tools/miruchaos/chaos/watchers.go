@@ -49,7 +49,7 @@ func (o *observers) startWatchers(ctx context.Context, names []string, r *rand.R
 }
 
 func (o *observers) watch(ctx context.Context, by protocols.Watcher, name string, delay time.Duration) *watcher {
-	w := &watcher{name: name, mirror: verdict.NewMirror(o.prefix+"hammer/")}
+	w := &watcher{name: name, mirror: verdict.NewMirror(o.prefix + "hammer/")}
 	o.watchers = append(o.watchers, w)
 	o.start(ctx, name, func() error {
 		select {
