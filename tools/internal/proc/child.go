@@ -16,7 +16,6 @@ type Spec struct {
 	Name string   // for people, such as "store 2"
 	Path string   // the binary
 	Args []string // without the binary
-	Env  []string // NAME=value, in addition to this process's
 	Mark string   // the argument that tells this process from all others; see Find
 	Log  string   // the file that receives its output, appended
 }
@@ -61,7 +60,6 @@ func Start(spec Spec) (*Child, error) {
 	defer log.Close() // the child has its own descriptor
 
 	cmd := exec.Command(spec.Path, spec.Args...)
-	cmd.Env = append(os.Environ(), spec.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {

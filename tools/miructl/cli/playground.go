@@ -56,6 +56,8 @@ that does. Processes started that way are stopped with the rest.`,
 	flags.IntVar(&c.PortBase, "port-base", 7400, "the router's port; all other ports are relative to it")
 	flags.BoolVar(&c.Ephemeral, "ephemeral", false, "use a temporary directory and free ports, remove all at the end")
 	flags.StringVar(&c.ReadyFile, "ready-file", "", "write addresses and pids to this `file` (JSON) when ready")
+	flags.StringArrayVar(&c.StoreFlags, "store-flag", nil, "further `flag` for each store, such as --feed-retain=1m; repeatable")
+	flags.StringArrayVar(&c.RouterFlags, "router-flag", nil, "further `flag` for the router, such as --max-watches=10000; repeatable")
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "data-dir")
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "port-base")
 	return cmd

@@ -24,6 +24,8 @@ type Config struct {
 	// Memory is divided among the processes. Default: enough for 1 GiB per store, or what is
 	// available.
 	Memory memory.Size
+	// StoreFlags and RouterFlags are passed to these daemons after the playground's own.
+	StoreFlags, RouterFlags []string
 	// DataDir keeps data, logs and pid files between runs. Default
 	// data/playground; with Ephemeral a new temporary directory.
 	DataDir string

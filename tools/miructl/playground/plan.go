@@ -79,6 +79,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 			"--addr="+addrs[0], "--metrics-addr="+addrs[1],
 			"--pd="+made.pd.addr,
 			c.memoryFlag(memory.MinStore), fmt.Sprintf("--max-replicas=%d", maxShards))
+		store.spec.Args = append(store.spec.Args, c.StoreFlags...)
 		store.dataDir, store.raftLogDir = data, log
 		made.stores = append(made.stores, store)
 	}
@@ -87,6 +88,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	made.router = made.node(c, "router", "router", "miruvor-router", addrs,
 		"--addr="+addrs[0], "--redis-addr="+addrs[1], "--redis-allow-flush", "--http-addr="+addrs[2], "--console-actions",
 		"--metrics-addr="+addrs[3], "--pd="+made.pd.addr, c.memoryFlag(memory.MinRouter))
+	made.router.spec.Args = append(made.router.spec.Args, c.RouterFlags...)
 	return made, nil
 }
 

@@ -27,6 +27,20 @@ func TestPortsFollowThePortBase(t *testing.T) {
 	}
 }
 
+func TestFurtherFlagsReachOnlyTheirDaemons(t *testing.T) {
+	var got []string
+	for _, n := range planOf(t, Config{Stores: 2, StoreFlags: []string{"--s"}, RouterFlags: []string{"--r"}}).nodes() {
+		for _, flag := range []string{"--s", "--r"} {
+			if slices.Contains(n.spec.Args, flag) {
+				got = append(got, n.spec.Name+" "+flag)
+			}
+		}
+	}
+	if want := []string{"store 1 --s", "store 2 --s", "router --r"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestEphemeralPortsAreDistinct(t *testing.T) {
 	var all []string
 	for _, n := range planOf(t, Config{Ephemeral: true, Stores: 5}).nodes() {

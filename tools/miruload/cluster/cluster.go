@@ -17,7 +17,6 @@ type Cluster struct {
 
 	endpoints func(target string) []string
 	dir       string
-	env       []string      // of its processes
 	grace     time.Duration // to end before it is killed
 	children  []*proc.Child
 }
@@ -42,7 +41,7 @@ func start(name string, grace time.Duration) (*Cluster, error) {
 // run starts one process; its output goes to a log in the directory.
 func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) {
 	child, err := proc.Start(proc.Spec{
-		Name: name, Path: binary, Args: args, Env: c.env, Log: filepath.Join(c.dir, name+".log"),
+		Name: name, Path: binary, Args: args, Log: filepath.Join(c.dir, name+".log"),
 	})
 	if err == nil {
 		c.children = append(c.children, child)

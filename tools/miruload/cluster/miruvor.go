@@ -13,16 +13,10 @@ import (
 // Miruvor starts a placement driver, three stores and a router with default
 // settings: the playground of the miructl in binDir, which takes further flags.
 func Miruvor(ctx context.Context, binDir string, flags ...string) (*Cluster, error) {
-	return MiruvorWith(ctx, binDir, nil, flags...)
-}
-
-// MiruvorWith also gives the daemons settings, as variables such as MIRUVOR_LOG_LEVEL=debug.
-func MiruvorWith(ctx context.Context, binDir string, settings []string, flags ...string) (*Cluster, error) {
 	c, err := start("miruvor", playgroundGrace)
 	if err != nil {
 		return nil, err
 	}
-	c.env = settings
 	if err := c.playground(ctx, binDir, flags); err != nil {
 		c.Stop()
 		return nil, fmt.Errorf("start Miruvor: %w", err)

@@ -35,7 +35,7 @@ type side struct {
 }
 
 func startSide(ctx context.Context, binDir string) (*side, error) {
-	running, err := cluster.MiruvorWith(ctx, binDir, []string{"MIRUVOR_KVNODE_FEED_RETAIN=" + feedRetain})
+	running, err := cluster.Miruvor(ctx, binDir, "--store-flag=--feed-retain="+feedRetain)
 	if err != nil {
 		return nil, err
 	}

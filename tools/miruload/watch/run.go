@@ -52,7 +52,7 @@ type system struct {
 
 func (c Config) systems() []system {
 	all := []system{{"Miruvor", "miruvor", func(ctx context.Context) (*cluster.Cluster, error) {
-		return cluster.MiruvorWith(ctx, c.BinDir, []string{fmt.Sprint("MIRUVOR_ROUTER_MAX_WATCHES=", c.Watchers)})
+		return cluster.Miruvor(ctx, c.BinDir, fmt.Sprint("--router-flag=--max-watches=", c.Watchers))
 	}}}
 	if c.Etcd != "" {
 		all = append(all, system{"etcd", "etcd", func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Etcd(ctx, c.Etcd) }})
