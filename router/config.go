@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/router/routes"
 )
@@ -67,7 +66,11 @@ type Config struct {
 	HTTPMaxBodyBytes int64
 	// NoConsole turns off the console at /console/ of HTTPAddr.
 	NoConsole bool
-	Console   console.Options
+	// ConsoleHosts are the names under which other machines may open the console without a login.
+	ConsoleHosts []string
+	// AdminActions lets administrators change the cluster in the console. Without users, it also lets
+	// every client close the connections of others.
+	AdminActions bool
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
 	// MetricsReach says from where metrics and profiles can be read.
@@ -203,7 +206,7 @@ func (c Config) validate() error {
 	if c.StreamsPerStore < 1 || c.StreamsPerStore > 4 {
 		return fmt.Errorf("--streams-per-store is %d: give 1 to 4", c.StreamsPerStore)
 	}
-	if err := c.Console.Check(); err != nil {
+	if err := c.consoleOptions().Check(); err != nil {
 		return err
 	}
 	if c.RedisAddr == Off {

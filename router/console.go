@@ -17,6 +17,10 @@ type consoleDriver struct {
 	pd.Placement
 }
 
+func (c Config) consoleOptions() console.Options {
+	return console.Options{Actions: c.AdminActions, Hosts: c.ConsoleHosts}
+}
+
 // openConsole creates the console and returns the value of rest.Config.Console. That is nil if the
 // console is off, or Config.Placement is no client of a placement driver.
 func (r *Router) openConsole(s *server, registry *prometheus.Registry) func(rest.Host) http.Handler {
@@ -28,7 +32,7 @@ func (r *Router) openConsole(s *server, registry *prometheus.Registry) func(rest
 	requests := prometheus.NewRegistry()
 	requests.MustRegister(s.dispatcher.RequestMetrics()...)
 	r.console = console.New(console.Config{
-		Options: r.config.Console, Driver: consoleDriver{client, client.Placement()}, Load: r.load,
+		Options: r.config.consoleOptions(), Driver: consoleDriver{client, client.Placement()}, Load: r.load,
 		Guard: r.guard, Requests: requests, Metrics: registry, Now: time.Now,
 	})
 	return r.console.Handler

@@ -18,7 +18,7 @@ func (r *Router) openLoad(*prometheus.Registry) error {
 	}
 	r.recorder = load.NewRecorder(time.Now())
 	r.load = load.NewService(load.Config{
-		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, Routes: r.cache, Now: time.Now,
+		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, Routes: r.cache, Now: time.Now, OpenKill: r.config.AdminActions,
 		Dial: func(addr string) (*grpc.ClientConn, error) {
 			return grpc.NewClient("passthrough:///"+addr, callstream.DialOptions(creds)...)
 		},

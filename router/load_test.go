@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/internal/waittest"
@@ -21,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest"
 )
 
 // hotKeys lists each key with its users, and r and w if it was read and written.
@@ -225,6 +228,49 @@ func TestClientsAreListedAndKilledOnAllRouters(t *testing.T) {
 		if !strings.Contains(two.audited(), want) {
 			t.Errorf("no %s in\n%s", want, two.audited())
 		}
+	}
+}
+
+func TestWithoutUsersOnlyRoutersWithAdminActionsCloseConnections(t *testing.T) {
+	cluster := routertest.New(t, 3, 4)
+	placement := &listingPlacement{Placement: routertest.Placement{Cluster: cluster}, policy: &pdpb.AccessPolicy{}}
+	allowing, plain := &fixture{Cluster: cluster}, &fixture{Cluster: cluster}
+	two := &twoRouters{t: t, a: allowing, b: plain, auditLog: filepath.Join(t.TempDir(), "audit")}
+	allowing.serve(t, router.Config{Placement: placement, AdminActions: true})
+	plain.serve(t, router.Config{Placement: placement, AuditLog: two.auditLog})
+	two.awaitRouters(2)
+	connect := func(h *fixture) *redistest.Conn {
+		c := redistest.Dial(t, h.router.RedisAddr())
+		c.Do("ping")
+		return c
+	}
+	kill := func(h *fixture) (*loadpb.KillClientsResponse, error) {
+		return loadpb.NewLoadClient(h.conn).KillClients(t.Context(), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{Protocol: "redis"}})
+	}
+	exposed, protected := connect(allowing), connect(plain)
+
+	_, err := kill(plain)
+	if reasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || !strings.Contains(err.Error(), "--admin-actions") || exposed.Do("ping") != "+PONG\r\n" {
+		t.Errorf("at the plain router: %v", err)
+	}
+	if want := `"kill_clients","target":"the cluster","outcome":"refused"`; !strings.Contains(two.audited(), want) {
+		t.Errorf("no %s in\n%s", want, two.audited())
+	}
+	r, err := kill(allowing)
+	if missing := r.GetCoverage().GetMissing(); r.GetKilled() != 1 || len(missing) != 1 || !strings.Contains(missing[0].Why, "--admin-actions") {
+		t.Errorf("at the allowing router: %v, %v", r, err)
+	}
+	if _, err := exposed.Read(); err == nil {
+		t.Error("the connection to the allowing router is open")
+	}
+	connect(allowing)
+	for h, want := range map[*fixture]string{allowing: ":", plain: "-NOPERM"} {
+		if got := connect(h).Do("client", "kill", "type", "normal"); !strings.HasPrefix(got, want) {
+			t.Errorf("CLIENT KILL: %q, want %s", got, want)
+		}
+	}
+	if got := protected.Do("ping"); got != "+PONG\r\n" {
+		t.Error(got)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
 func TestAnActionIsOnlyPlannedUntilItIsConfirmed(t *testing.T) {
@@ -47,6 +48,15 @@ func TestAFailedActionSaysWhetherItMayHaveStarted(t *testing.T) {
 		if lines := f.audited(); !strings.Contains(w.Body.String(), want) || len(lines) != 1 || lines[0]["outcome"] != access.Failed {
 			t.Errorf("%v: %s, audited %v", failure, w.Body, lines)
 		}
+	}
+}
+
+func TestADisconnectionSaysWhyItsRouterDidNotConfirmIt(t *testing.T) {
+	f := open(t, noUsers(), Options{Actions: true})
+	f.cluster.missing = []*loadpb.MissingRouter{{Addr: "r:1", Why: "it refuses"}}
+	w := f.do("POST", apiPath+"clients/kill", `{"router":"r:1","protocol":"redis","addr":"c:1"}`)
+	if w.Code == http.StatusOK || !strings.Contains(w.Body.String(), "it refuses") {
+		t.Errorf("status %d: %s", w.Code, w.Body)
 	}
 }
 

@@ -18,7 +18,7 @@ const pageHeader = "X-Miruvor-Console"
 // sessionScheme marks a session's token in the Authorization header.
 const sessionScheme = "Session "
 
-const actionsOff = "this router's console changes nothing in the cluster: use miructl, or start the router with --console-actions"
+const actionsOff = "this router's console changes nothing in the cluster: use miructl, or start the router with --admin-actions"
 
 // admit runs the checks that the comment of Console lists, and identifies the caller.
 func (c *Console) admit(call *call, needs audience) *kvpb.ErrorDetail {

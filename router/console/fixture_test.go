@@ -152,6 +152,7 @@ type fakeCluster struct {
 	trouble  error
 	failure  error // of the calls that are made for a user
 	findings []*pdpb.Finding
+	missing  []*loadpb.MissingRouter // of KillClients
 	served   uint64
 }
 
@@ -242,7 +243,7 @@ func (c *fakeCluster) ListClients(ctx context.Context, req *loadpb.ListClientsRe
 func (c *fakeCluster) KillClients(ctx context.Context, req *loadpb.KillClientsRequest) (*loadpb.KillClientsResponse, error) {
 	c.note(ctx, "KillClients", req)
 	guard.From(ctx).AuditAction("KillClients", "", nil)
-	return &loadpb.KillClientsResponse{}, nil
+	return &loadpb.KillClientsResponse{Coverage: &loadpb.Coverage{Missing: c.missing}}, nil
 }
 
 func (c *fakeCluster) Records(ctx context.Context, req *kvpb.ScanRequest, _ func(*kvpb.ScanResponse) error) error {

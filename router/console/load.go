@@ -40,7 +40,11 @@ func (c *Console) killClient(call *call) *kvpb.ErrorDetail {
 		return invalid("name the connection by router, protocol and addr")
 	}
 	filter := &loadpb.ClientFilter{Router: client.Router, Protocol: client.Protocol, Addr: client.Addr}
-	return call.replyMessage(c.config.Load.KillClients(call.asCaller(), &loadpb.KillClientsRequest{Filter: filter}))
+	resp, err := c.config.Load.KillClients(call.asCaller(), &loadpb.KillClientsRequest{Filter: filter})
+	if missing := resp.GetCoverage().GetMissing(); len(missing) > 0 {
+		return kvpb.Detail(kvpb.Reason_REASON_UNSPECIFIED, "router %s may still have this connection: %s", missing[0].Addr, missing[0].Why)
+	}
+	return call.replyMessage(resp, err)
 }
 
 func (c *call) asCaller() context.Context { return guard.With(c.r.Context(), c.caller) }

@@ -108,6 +108,22 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	return client
 }
 
+// AuthorizeKill refuses a caller that may not close the connections of other clients. In an open
+// cluster everyone is an administrator, and a firewall around the placement driver may be all that
+// limits them. So there the operator must have allowed it.
+func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	switch {
+	case !k.allows((*access.User).Administers):
+		return k.deny(access.Admin, "the cluster")
+	case k.user != nil || allowedIfOpen:
+		return nil
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "in a cluster without users, this router lets no client close the connections of others: "+
+		"add users (miructl auth enable), or start the router with --admin-actions")
+	return c.refuse(k.view, causeRights, action, "the cluster", d)
+}
+
 // AuditAlways records an action that affects other clients. Unlike Audit it does so in an open
 // cluster too.
 func (c *Caller) AuditAlways(action, target string) {

@@ -27,7 +27,7 @@ const (
 	maxNameBytes = 128
 )
 
-// Config connects a Service to its router. All fields are required.
+// Config connects a Service to its router. Only OpenKill may be left unset.
 type Config struct {
 	Recorder    *Recorder
 	Connections *Connections
@@ -37,6 +37,8 @@ type Config struct {
 	// Dial returns a connection to a router, without blocking.
 	Dial func(addr string) (*grpc.ClientConn, error)
 	Now  func() time.Time
+	// OpenKill lets every client of a cluster without users close the connections of this router.
+	OpenKill bool
 }
 
 // Service implements loadpb.LoadServer, for gRPC and for other listeners of the router. The context
@@ -127,7 +129,7 @@ func (s *Service) ListClients(ctx context.Context, r *loadpb.ListClientsRequest)
 func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest) (*loadpb.KillClientsResponse, error) {
 	const action = "kill_clients"
 	caller := s.callerOf(ctx)
-	if refusal := caller.AuthorizeAdmin(action); refusal != nil {
+	if refusal := caller.AuthorizeKill(action, s.config.OpenKill); refusal != nil {
 		return nil, kvpb.Error(refusal)
 	}
 	f, err := parseFilter(r.Filter)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
@@ -31,20 +32,10 @@ func runClientKill(c *conn, w *writer, args [][]byte) {
 		w.fail(errText)
 		return
 	}
-	killed := 0
-	for _, other := range c.server.list() {
-		if !f.matches(other) || other == c && f.skipSelf {
-			continue
-		}
-		if other == c {
-			c.quit = true // after the reply
-		} else {
-			other.Kill()
-		}
-		killed++
-	}
-	c.caller.AuditAlways("client|kill", fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection")))
+	killed, refusal := c.killClients(&f)
 	switch {
+	case refusal != nil:
+		w.fail("NOPERM " + refusal.Message)
 	case !oldForm:
 		w.int(int64(killed))
 	case killed == 0:
@@ -52,6 +43,32 @@ func runClientKill(c *conn, w *writer, args [][]byte) {
 	default:
 		w.ok()
 	}
+}
+
+// killClients closes all connections that match, or none if it is refused.
+func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail) {
+	const action = "client|kill"
+	others := slices.DeleteFunc(c.server.list(), func(other *conn) bool { return other == c || !f.matches(other) })
+	if len(others) > 0 {
+		if d := c.caller.AuthorizeKill(action, c.server.config.OpenKill); d != nil {
+			return 0, d
+		}
+	}
+	for _, other := range others {
+		other.Kill()
+	}
+	killed = len(others)
+	if !f.skipSelf && f.matches(c) {
+		c.quit = true // after the reply
+		killed++
+	}
+	target := fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection"))
+	if len(others) > 0 {
+		c.caller.AuditAlways(action, target)
+	} else {
+		c.caller.Audit(action, target, nil) // or any client of an open cluster could fill the log
+	}
+	return killed, nil
 }
 
 // filterArg cuts what is too long to be an address or a user's name.

@@ -51,7 +51,7 @@ func killOutcome(t *testing.T, addr, commands string) (outcome []string) {
 
 func TestClientKillMatchesRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.OpenKill = true })
 	cases := []string{"multi; client kill id $id; exec", "multi; client kill id $ownid skipme no; exec", "client kill $ownaddr; ping"}
 	for _, options := range []string{
 		"", "$addr", "127.0.0.1:1", "id", "id $id", "ID $id; client kill id $id", "id 0", "id -1", "id x", "id 999999", "id 999999 id $id",
@@ -65,6 +65,36 @@ func TestClientKillMatchesRedis(t *testing.T) {
 		if theirs, ours := killOutcome(t, redis, commands), killOutcome(t, addr, commands); !slices.Equal(theirs, ours) {
 			t.Errorf("%s: %q, redis says %q", commands, ours, theirs)
 		}
+	}
+}
+
+func TestWithoutUsersAClientClosesOnlyItsOwnConnection(t *testing.T) {
+	_, addr := serve(t, newFakeStore(), nil)
+	const refused = `-NOPERM .*--admin-actions\r\n`
+	for commands, want := range map[string]string{
+		"client kill $addr":               `^` + refused + ` open open open$`,
+		"client kill type pubsub":         `^` + refused + ` open open open$`,
+		"client kill skipme no":           `^` + refused + ` open open open$`,
+		"multi; client kill id $id; exec": refused + ` open open open$`,
+		"client kill $ownaddr":            `^\+OK\r\n closed open open$`,
+		"client kill id $ownid skipme no": `^:1\r\n closed open open$`,
+	} {
+		if got := strings.Join(killOutcome(t, addr, commands), " "); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%s: %q", commands, got)
+		}
+	}
+}
+
+func TestWithoutUsersAKillThatClosesNoOtherClientIsNotAudited(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "audit")
+	audit, _ := access.OpenAudit(file, slog.New(slog.DiscardHandler))
+	g := guard.New(audit, time.Now)
+	g.Enforce(&pdpb.AccessPolicy{})
+	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.Guard, c.OpenKill = g, true })
+	self, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
+	exchange(t, self, "client kill id 999999; client kill id "+clientField(other, "id"), ":0 :1")
+	if logged, _ := os.ReadFile(file); strings.Count(string(logged), "\n") != 1 || !strings.Contains(string(logged), ": 1 connection") {
+		t.Errorf("%s", logged)
 	}
 }
 

@@ -62,6 +62,8 @@ type Config struct {
 	MaxCursors int
 	// AllowFlush lets FLUSHALL and FLUSHDB remove every key of the store.
 	AllowFlush bool
+	// OpenKill lets every client of a cluster without users close the connections of others.
+	OpenKill bool
 	// SplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
 	SplitMulti bool
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.

@@ -58,7 +58,8 @@ func TestDashboardPanelsAreDescribedAndDoNotOverlap(t *testing.T) {
 
 func TestEndToEndEveryQueryOfTheDashboardReturnsData(t *testing.T) {
 	c := planCluster(t, 3, 2)
-	prometheus := startPrometheus(t, c.all()) // first, because it finds its targets only after 5 s
+	c.router.spec.Args = append(c.router.spec.Args, "--admin-actions") // for miructl client kill
+	prometheus := startPrometheus(t, c.all())                          // first, because it finds its targets only after 5 s
 	c.begin()
 	redis := redistest.Dial(t, c.router.redis)
 	c.causeEvents(redis)
