@@ -137,7 +137,7 @@ func (w *worker) checkServesPages(h *replicaHandle) *kvpb.ErrorDetail {
 	if w.replicas[h.shard] != h {
 		return w.store.noReplica(h.shard)
 	}
-	if h.end.Load() != nil { // further changes are those of its children
+	if h.end.Load() != nil { // its children have its history
 		return h.ended()
 	}
 	if d := h.raft.CheckLeading(); d != nil {
@@ -231,8 +231,9 @@ func (r *Request) readFeedPage() {
 	defer r.read.View.Release()
 	row := r.replica.row
 	q := fsm.QueryOf(r.Call.GetFeedPage(), row.Generation)
-	if own := row.GetRange(); own != nil && q.Hashes.Contains(partition.Hash(own.First)) && q.Hashes.Contains(partition.Hash(own.Last)) {
-		q.Hashes = partition.Whole // no key needs to be hashed
+	if own := row.GetRange(); own != nil { // an inherited history also has the keys of other shards (S21)
+		q.Hashes.First = max(q.Hashes.First, partition.Hash(own.First))
+		q.Hashes.Last = min(q.Hashes.Last, partition.Hash(own.Last))
 	}
 	switch page, err := fsm.ReadPage(r.read.View, r.page.history, q); {
 	case errors.Is(err, fsm.ErrHistoryGone):

@@ -108,6 +108,9 @@ func (w *worker) trimFeed(h *replicaHandle) {
 	if f.trimming || history == nil || history.TrimLimit() == history.First || w.store.stalledTicks.Load() > 0 {
 		return
 	}
+	if h.end.Load() != nil { // it would refuse the trim, and be asked again at once
+		return
+	}
 	if history.Recording && now < f.trimDueMs && history.Bytes() <= w.feed.shardBytes {
 		return
 	}

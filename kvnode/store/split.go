@@ -37,7 +37,7 @@ import (
 // Invariants:
 //
 //   - In stage copied, the children's spaces plus the track are exactly the parent's hashed
-//     records, after every batch and so after any crash.
+//     records and history, after every batch and so after any crash.
 //   - The copy is valid only while the track's and the parent's space exist. Spaces are never
 //     reused, so a snapshot that replaces the parent invalidates it without a further record.
 //   - A child's space is dropped only after the catalogue durably says that the child is not

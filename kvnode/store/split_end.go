@@ -28,6 +28,7 @@ func (w *worker) proposeSplit(h *replicaHandle, kind command.Kind, record *metap
 	split := &metapb.Split{Attempt: record.Split.Attempt, Children: record.Split.Children}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metapb.Shard{
 		Id: record.Id, Version: record.Version, Generation: record.Generation, Split: split,
+		Formation: &metapb.Formation{LossyGeneration: record.Formation.NewestLoss()},
 	})
 	if err != nil {
 		return err

@@ -4157,12 +4157,8 @@ type FeedPageResponse struct {
 	// In the order of their versions, encoded as package shard/keys defines.
 	Changes []byte `protobuf:"bytes,1,opt,name=changes,proto3" json:"changes,omitempty"`
 	// No change up to here is left out.
-	Reached *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
-	Hint    uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	// The position lies before this shard began: ask the shard that it was split from.
-	Parent *Successor `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The shard has split, and reached is its end: ask these shards.
-	Successors    []*Successor `protobuf:"bytes,5,rep,name=successors,proto3" json:"successors,omitempty"`
+	Reached       *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	Hint          uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4216,20 +4212,6 @@ func (x *FeedPageResponse) GetHint() uint64 {
 		return x.Hint
 	}
 	return 0
-}
-
-func (x *FeedPageResponse) GetParent() *Successor {
-	if x != nil {
-		return x.Parent
-	}
-	return nil
-}
-
-func (x *FeedPageResponse) GetSuccessors() []*Successor {
-	if x != nil {
-		return x.Successors
-	}
-	return nil
 }
 
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
@@ -5613,15 +5595,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12\x12\n" +
-	"\x04hint\x18\x05 \x01(\x04R\x04hint\"\xe3\x01\n" +
+	"\x04hint\x18\x05 \x01(\x04R\x04hint\"w\n" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\x04R\x04hint\x120\n" +
-	"\x06parent\x18\x04 \x01(\v2\x18.miruvor.kv.v1.SuccessorR\x06parent\x128\n" +
-	"\n" +
-	"successors\x18\x05 \x03(\v2\x18.miruvor.kv.v1.SuccessorR\n" +
-	"successors\"\x88\x01\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -5940,87 +5918,85 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	50,  // 62: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
 	62,  // 63: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	50,  // 64: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	61,  // 65: miruvor.kv.v1.FeedPageResponse.parent:type_name -> miruvor.kv.v1.Successor
-	61,  // 66: miruvor.kv.v1.FeedPageResponse.successors:type_name -> miruvor.kv.v1.Successor
-	63,  // 67: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	54,  // 68: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	9,   // 69: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	11,  // 70: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	13,  // 71: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	15,  // 72: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	43,  // 73: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	17,  // 74: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 75: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	21,  // 76: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	23,  // 77: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	32,  // 78: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	45,  // 79: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	28,  // 80: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	36,  // 81: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	51,  // 82: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	53,  // 83: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	60,  // 84: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 85: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	12,  // 86: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	14,  // 87: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	16,  // 88: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	44,  // 89: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	18,  // 90: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 91: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	22,  // 92: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	24,  // 93: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	33,  // 94: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	46,  // 95: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	29,  // 96: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	38,  // 97: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	52,  // 98: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	55,  // 99: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	56,  // 100: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	3,   // 101: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	4,   // 102: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	59,  // 103: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	63,  // 104: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	61,  // 105: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	62,  // 106: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	63,  // 107: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	64,  // 108: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	9,   // 109: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	11,  // 110: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	13,  // 111: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	15,  // 112: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	17,  // 113: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 114: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	21,  // 115: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	23,  // 116: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	25,  // 117: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	32,  // 118: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	36,  // 119: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	39,  // 120: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	41,  // 121: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	47,  // 122: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	57,  // 123: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	57,  // 124: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	10,  // 125: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	12,  // 126: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	14,  // 127: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	16,  // 128: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	18,  // 129: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 130: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	22,  // 131: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	24,  // 132: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	26,  // 133: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	33,  // 134: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	38,  // 135: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	40,  // 136: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	42,  // 137: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	48,  // 138: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	58,  // 139: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	58,  // 140: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	125, // [125:141] is the sub-list for method output_type
-	109, // [109:125] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	63,  // 65: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	54,  // 66: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	9,   // 67: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	11,  // 68: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	13,  // 69: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	15,  // 70: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	43,  // 71: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	17,  // 72: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 73: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	21,  // 74: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	23,  // 75: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	32,  // 76: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	45,  // 77: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	28,  // 78: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	36,  // 79: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	51,  // 80: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	53,  // 81: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	60,  // 82: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 83: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	12,  // 84: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	14,  // 85: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	16,  // 86: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	44,  // 87: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	18,  // 88: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 89: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	22,  // 90: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	24,  // 91: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	33,  // 92: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	46,  // 93: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	29,  // 94: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	38,  // 95: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	52,  // 96: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	55,  // 97: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	56,  // 98: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	3,   // 99: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	4,   // 100: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	59,  // 101: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	63,  // 102: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	61,  // 103: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	62,  // 104: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	63,  // 105: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	64,  // 106: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	9,   // 107: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	11,  // 108: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	13,  // 109: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	15,  // 110: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	17,  // 111: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 112: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	21,  // 113: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	23,  // 114: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	25,  // 115: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	32,  // 116: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	36,  // 117: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	39,  // 118: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	41,  // 119: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	47,  // 120: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	57,  // 121: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	57,  // 122: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	10,  // 123: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	12,  // 124: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	14,  // 125: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	16,  // 126: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	18,  // 127: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 128: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	22,  // 129: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	24,  // 130: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	26,  // 131: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	33,  // 132: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	38,  // 133: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	40,  // 134: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	42,  // 135: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	48,  // 136: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	58,  // 137: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	58,  // 138: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	123, // [123:139] is the sub-list for method output_type
+	107, // [107:123] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }

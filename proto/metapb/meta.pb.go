@@ -722,7 +722,8 @@ type Formation struct {
 	// The feature level of a generation that starts empty. Unset at level 1, whose
 	// placement drivers reject records with unknown fields.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
-	// The newest earlier generation that began with a loss; zero if none. Set from level 5 on.
+	// The newest earlier generation that began with a loss; zero if none. Recoveries set it from
+	// level 5 on, and the children of a split inherit it.
 	LossyGeneration uint32 `protobuf:"varint,31,opt,name=lossy_generation,json=lossyGeneration,proto3" json:"lossy_generation,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

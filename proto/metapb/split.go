@@ -42,7 +42,10 @@ func (s *Shard) PlannedChild(c *SplitChild) *Shard {
 func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	child := s.PlannedChild(c)
 	child.Generation = s.Generation + 1
-	child.Formation = &Formation{Generation: child.Generation, Members: c.Members, BaseIndex: index, BaseTerm: term}
+	child.Formation = &Formation{
+		Generation: child.Generation, Members: c.Members, BaseIndex: index, BaseTerm: term,
+		LossyGeneration: s.Formation.NewestLoss(), // S21
+	}
 	for _, m := range c.Members {
 		child.Stores = append(child.Stores, m.Store)
 	}

@@ -52,6 +52,9 @@ type History struct {
 // Bytes is the size of the stored changes.
 func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
 
+// hasRecorded reports whether recording was ever switched on.
+func (h *History) hasRecorded() bool { return h.Recording || h.Floor != 0 }
+
 // TrimLimit is the number below which records may be trimmed.
 func (h *History) TrimLimit() uint64 {
 	if h.Recording && h.Next > h.First {
@@ -208,8 +211,8 @@ func (m *Machine) loadFeed() error {
 	}
 	f.Version = m.state.Version()
 	f.unpublished = true
-	if f.Floor == 0 && !f.Recording {
-		return nil // it has never recorded
+	if !f.hasRecorded() {
+		return nil
 	}
 	_, end := keys.History.Bounds()
 	it, err := m.view.Iterate(keys.AppendHistory(nil, f.First), end)

@@ -23,6 +23,18 @@ func (c Cut) childOf(key []byte) (child int, hashed bool) {
 	return 0, hashed
 }
 
+// heirsOf returns which children get an engine key from the copy and the track. A hashed record
+// goes to one. A record of the history goes to both, unchanged, so that a watch's position in the
+// parent is also one in each child (S21).
+func (c Cut) heirsOf(key []byte) (heirs [Children]bool) {
+	if keys.History.Has(key) {
+		return [Children]bool{true, true}
+	}
+	child, hashed := c.childOf(key)
+	heirs[child] = hashed
+	return heirs
+}
+
 // CopySummary describes the records that a child got. Replicas that copy at one index get the same
 // (S9).
 type CopySummary struct {
@@ -30,8 +42,9 @@ type CopySummary struct {
 	Sum               uint64 // of a hash of each record
 }
 
-// Copy passes the hashed records of an exported space to the importers of its children (S8). It
-// works in steps, so that its caller can pace and cancel it. It holds one record at a time.
+// Copy passes the hashed records and the history of an exported space to the importers of its
+// children (S8). It works in steps, so that its caller can pace and cancel it. It holds one record
+// at a time.
 type Copy struct {
 	Export engine.Iterator
 	Cut    Cut
@@ -65,17 +78,24 @@ func (c *Copy) add(key, value []byte) error {
 	if keys.Data.Has(key) {
 		c.Keys++
 	}
-	child, hashed := c.Cut.childOf(key)
-	if !hashed || c.To[child] == nil {
-		return nil
+	for child, inherits := range c.Cut.heirsOf(key) {
+		if !inherits || c.To[child] == nil {
+			continue
+		}
+		c.Summaries[child].add(key, value)
+		if err := c.To[child].Add(key, value); err != nil {
+			return err
+		}
 	}
-	s := &c.Summaries[child]
+	return nil
+}
+
+func (s *CopySummary) add(key, value []byte) {
 	s.Records++
 	s.Sum += murmur3.SeedSum64(murmur3.Sum64(key), value)
 	if keys.Expiry.Has(key) {
 		s.Expiries++
 	}
-	return c.To[child].Add(key, value)
 }
 
 // Complete adds to the batch what the imported space of a child lacks: its count of expiries.

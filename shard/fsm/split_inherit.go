@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Inherit writes into a child's space all that it gets from this machine's shard besides the hashed
+// Inherit writes into a child's space all that it gets from this machine's shard besides the copied
 // records (S14), and returns the child's first state and configuration. The child begins at the
 // shard's end, or at the applied position in a forced recovery of a shard that has not ended here.
 // No batch may be open. A second call writes the same again.
@@ -29,12 +29,20 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	if end := m.conf.End; end != nil {
 		state.Applied = end.At
 	}
+	m.inheritHistory(b, child)
 	conf := Configuration{Index: state.Applied.Index}
 	for _, id := range voters {
 		conf.Voters = append(conf.Voters, uint64(id))
 	}
 	m.inheritSessions(b, child)
 	return state, conf, Bootstrap(b, child, state, conf)
+}
+
+// inheritHistory makes the child go on with the history whose records it got with the copy (S21).
+func (m *Machine) inheritHistory(b engine.Batch, child engine.Space) {
+	if m.feed.hasRecorded() {
+		b.Put(child, keys.HistoryBounds, m.feed.encodeBounds())
+	}
 }
 
 // inheritSessions gives the child the whole table, so that it answers the retry of any write that

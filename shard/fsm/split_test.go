@@ -63,7 +63,11 @@ func (h *harness) hashed(view engine.View, child int) map[string]string {
 // child returns a harness for a child of the shard, without its records.
 func (h *harness) child() *harness {
 	h.commit()
-	view := h.viewOf(h.engine.CreateSpace())
+	return h.childOn(h.viewOf(h.engine.CreateSpace()))
+}
+
+// childOn returns a harness for a child of the shard that begins on a space.
+func (h *harness) childOn(view engine.View) *harness {
 	h.write(func(b engine.Batch) error {
 		_, _, err := h.machine.Inherit(b, view.Space(), []ident.PeerID{5})
 		return err

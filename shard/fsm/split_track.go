@@ -12,10 +12,10 @@ import (
 // Track is a durable queue of a parent's writes since the mark of a split (S7, S10).
 //
 // The children are copied from the state at the mark while the parent goes on. The track takes the
-// parent's writes of hashed records in the batch that makes them, and later replays them into the
-// children in a batch that also removes them. After any crash, copy plus track is therefore exactly
-// the parent. Its records are numbered and read one by one, because an iterator would sort the
-// memtable and step over the tombstones of all earlier records.
+// parent's writes of hashed records and of its history in the batch that makes them, and later
+// replays them into the children in a batch that also removes them. After any crash, copy plus track
+// is therefore exactly the parent. Its records are numbered and read one by one, because an iterator
+// would sort the memtable and step over the tombstones of all earlier records.
 //
 // It has a space of its own, which is no part of the replicated state:
 //
@@ -71,7 +71,7 @@ func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	return nil
 }
 
-// trackedBatch passes the writes of one machine on, and appends those of hashed records to a track.
+// trackedBatch passes the writes of one machine on, and appends those that a child needs to a track.
 type trackedBatch struct {
 	engine.Batch
 	track  *Track
@@ -89,7 +89,7 @@ func (b *trackedBatch) Delete(s engine.Space, key []byte) {
 }
 
 func (b *trackedBatch) add(kind byte, key, value []byte) {
-	if _, hashed := keys.HashOf(key); !hashed {
+	if _, hashed := keys.HashOf(key); !hashed && !keys.History.Has(key) {
 		return
 	}
 	b.record = appendSized(append(b.record, kind), key)
@@ -164,23 +164,30 @@ func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]eng
 		if kind == trackedPut {
 			value = r.bytes()
 		}
-		i, hashed := cut.childOf(key)
-		if r.short || !hashed {
+		heirs := cut.heirsOf(key)
+		if r.short || heirs == [Children]bool{} {
 			return false
 		}
-		if children[i] == nil {
-			continue
-		}
-		change := int64(1)
-		if kind == trackedPut {
-			b.Put(children[i].Space(), key, value)
-		} else {
-			b.Delete(children[i].Space(), key)
-			change = -1
-		}
-		if keys.Expiry.Has(key) {
-			expiries[i] += change
+		for i, inherits := range heirs {
+			if inherits && children[i] != nil {
+				expiries[i] += replayWrite(b, children[i].Space(), kind, key, value)
+			}
 		}
 	}
 	return true
+}
+
+// replayWrite returns by how much the write changes the child's count of expiries.
+func replayWrite(b engine.Batch, child engine.Space, kind byte, key, value []byte) int64 {
+	change := int64(1)
+	if kind == trackedPut {
+		b.Put(child, key, value)
+	} else {
+		b.Delete(child, key)
+		change = -1
+	}
+	if !keys.Expiry.Has(key) {
+		return 0
+	}
+	return change
 }

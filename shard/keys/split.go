@@ -6,7 +6,8 @@ import "github.com/miruvor/miruvor/shard/partition"
 const expiryHeadBytes = 1 + 8
 
 // HashOf returns the hash that decides which child of a split gets an engine key (S7). Keys that
-// belong to the whole shard have none; fsm.Machine.Inherit says what becomes of them.
+// belong to the whole shard have none: both children get those under History (S21), and
+// fsm.Machine.Inherit says what becomes of the others.
 func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	switch {
 	case Data.Has(key):

@@ -15,7 +15,7 @@ import (
 func TestASplitKnowsEveryPrefix(t *testing.T) {
 	user := []byte("{tag}key")
 	hashed := map[string][]byte{"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user)}
-	// fsm.Machine.Inherit decides on these.
+	// Package fsm decides on these.
 	whole := map[string][]byte{"Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
 	for name, key := range hashed {
 		if hash, ok := HashOf(key); !ok || hash != partition.Of(user) {

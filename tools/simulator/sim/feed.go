@@ -27,13 +27,19 @@ type consumer struct {
 	asked  int   // identifies the request that it waits for
 	store  *node // that it asks next; nil: any
 	paused bool
+	slow   bool // it falls behind by whole splits
 }
 
 // trims says whether histories are so short that consumers fall out of them.
 func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
-// watched says whether a run has consumers. They do not follow a shard to its children.
-func (w *World) watched() bool { return w.seed%4 == 1 && !w.shape.splits }
+// watched says whether a run has consumers.
+func (w *World) watched() bool {
+	if w.shape.splits {
+		return w.seed%2 == 0
+	}
+	return w.seed%4 == 1
+}
 
 // feedLimits are a store's FeedRetain and FeedShardBytes. Zero is the default.
 func (w *World) feedLimits() (time.Duration, int64) {
@@ -44,8 +50,9 @@ func (w *World) feedLimits() (time.Duration, int64) {
 }
 
 func (w *World) startConsumers() {
-	for _, id := range append(w.shardIDs(), targetShard) {
-		c := &consumer{world: w, shard: id}
+	ids := append(w.shardIDs(), targetShard)
+	for i, id := range ids {
+		c := &consumer{world: w, shard: id, slow: w.shape.splits && i == len(ids)-1}
 		w.consumers = append(w.consumers, c)
 		w.after(w.between(0, 100*millisecond), c.next)
 	}
@@ -57,7 +64,7 @@ func (w *World) askPage(n *node, id ident.ShardID, page *kvpb.FeedPageRequest, r
 		return
 	}
 	incarnation := n.incarnation
-	target := &kvpb.Target{Shard: uint64(id), Epoch: &metapb.Epoch{Generation: max(1, w.pd.generation(id)), Version: 1}}
+	target := &kvpb.Target{Shard: uint64(id), Epoch: &metapb.Epoch{Generation: max(1, w.pd.generation(id)), Version: w.pd.records[id-1].Version}}
 	n.store.Submit(&store.Request{
 		Call: &kvpb.Request{Target: target, Call: &kvpb.Request_FeedPage{FeedPage: page}},
 		Respond: func(_ *store.Request, r *kvpb.Response) {
@@ -72,6 +79,7 @@ func (w *World) askPage(n *node, id ident.ShardID, page *kvpb.FeedPageRequest, r
 
 func (c *consumer) next() {
 	w := c.world
+	c.followSplits()
 	c.asked++
 	asked, n := c.asked, c.store
 	c.store = nil
@@ -96,6 +104,11 @@ func (c *consumer) next() {
 			return
 		}
 		c.receive(n, r)
+		if c.slow && r.GetFeedPage() != nil && !w.pd.settling {
+			c.asked++ // cancels the timeout
+			w.after(w.between(50*millisecond, 600*millisecond), c.next)
+			return
+		}
 		again(w.between(100*microsecond, 8*millisecond))
 	})
 }
@@ -129,6 +142,7 @@ func (c *consumer) checkPage(n *node, page *kvpb.FeedPageResponse) {
 		w.fail("shard %v: generation %d serves the position %v, and has lost changes before it", c.shard, page.Reached.Generation, c.at)
 	default:
 		c.takeChanges(h, page.Changes)
+		c.passForeign(h, end)
 		if uint64(len(c.seen)) != end {
 			w.fail("shard %v: a page reaches sequence %d, and its changes end at %d", c.shard, end, len(c.seen))
 		}
@@ -139,9 +153,12 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 	w := c.world
 	var change keys.Change
 	for rest := (keys.Page{Bytes: changes}); len(rest.Bytes) > 0; {
-		err, due := rest.Next(&change), uint64(len(c.seen)+1)
-		if got := w.checker.sequence(c.shard, rest.Version); err != nil || got != due || h.at(due) == nil {
-			w.fail("shard %v: a consumer gets sequence %d instead of %d (%v)", c.shard, got, due, err)
+		err := rest.Next(&change)
+		sequence := w.checker.sequence(c.shard, rest.Version)
+		c.passForeign(h, sequence)
+		due := uint64(len(c.seen) + 1)
+		if err != nil || sequence != due || h.at(due) == nil {
+			w.fail("shard %v: a consumer gets sequence %d instead of %d (%v)", c.shard, sequence, due, err)
 			return
 		}
 		want := h.at(due)
@@ -170,7 +187,9 @@ func (e *effect) applyTo(state map[string]string) {
 func stateAfter(effects []effect) map[string]string {
 	state := map[string]string{}
 	for i := range effects {
-		effects[i].applyTo(state)
+		if !effects[i].foreign {
+			effects[i].applyTo(state)
+		}
 	}
 	return state
 }
@@ -178,13 +197,13 @@ func stateAfter(effects []effect) map[string]string {
 // caughtUp reports whether the consumer's start state and changes add up to the shard's state.
 func (c *consumer) caughtUp() bool {
 	all := c.world.checker.history(c.shard).effects
-	return c.at != nil && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
+	return c.at != nil && c.world.pd.records[c.shard-1].Serves() && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
 }
 
 // checkConsumers runs after the last fault.
 func (w *World) checkConsumers() {
-	for _, c := range w.consumers {
-		if w.releases.level >= level.Watch && !w.poll(settleTimeout, c.caughtUp) {
+	for i := 0; i < len(w.consumers); i++ { // a split adds some
+		if c := w.consumers[i]; w.releases.level >= level.Watch && !w.poll(settleTimeout, c.caughtUp) {
 			w.fail("a consumer of shard %v is at sequence %d, %v after the last fault", c.shard, len(c.seen), settleTimeout)
 		}
 	}
@@ -201,7 +220,7 @@ func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
 	}
-	if w.releases.level >= level.Watch && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
+	if w.releases.level >= level.Watch && !w.shape.splits && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
 		switch {
 		case w.quorumLoss() && w.odds(0.7):
 			p = scenario{name: "two recoveries", act: twoRecoveries}

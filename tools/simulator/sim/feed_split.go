@@ -1,0 +1,43 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// A consumer takes its position to both children of a split, as a watch does (S21). They must serve
+// it the rest of the parent's changes of their own keys, and may not answer HISTORY_GONE.
+
+// followSplits moves the consumer to the first child of a shard that has ended, and starts another
+// for the second.
+func (c *consumer) followSplits() {
+	w := c.world
+	for split := w.pd.records[c.shard-1].GetSplit(); split.Ended(); split = w.pd.records[c.shard-1].GetSplit() {
+		sibling := *c
+		sibling.narrowTo(split.Children[1])
+		w.consumers = append(w.consumers, &sibling)
+		w.after(0, sibling.next)
+		c.narrowTo(split.Children[0])
+	}
+}
+
+// narrowTo forgets the keys that a child does not have.
+func (c *consumer) narrowTo(child *metapb.SplitChild) {
+	c.shard, c.store = ident.ShardID(child.Shard), nil
+	c.seen = slices.Clone(c.seen)
+	for i := range c.seen {
+		if !inRange(child.Range, c.seen[i].key) {
+			c.seen[i] = effect{foreign: true}
+		}
+	}
+	c.state = stateAfter(c.seen)
+}
+
+// passForeign moves over the next effects, up to a sequence, while they are on other shards' keys.
+func (c *consumer) passForeign(h *history, upTo uint64) {
+	for next := uint64(len(c.seen) + 1); next <= upTo && h.at(next) != nil && h.at(next).foreign; next++ {
+		c.seen = append(c.seen, effect{foreign: true})
+	}
+}
