@@ -80,7 +80,7 @@ func followTallies(ctx context.Context, kv *client.Client, token []byte) (increm
 	return increments, nil
 }
 
-func TestAWatchFollowsTwoSplitsUnderWrites(t *testing.T) {
+func TestEndToEndAWatchFollowsTwoSplitsUnderWrites(t *testing.T) {
 	c := startCluster(t, 3, 1, fewReplicas)
 	kv := c.open()
 	defer kv.Close()

@@ -72,7 +72,7 @@ func followCounters(ctx context.Context, kv *client.Client, want map[string]stri
 	return nil
 }
 
-func TestAWatchOutlastsItsLeaderAndItsRouter(t *testing.T) {
+func TestEndToEndAWatchOutlastsItsLeaderAndItsRouter(t *testing.T) {
 	c := startCluster(t, 3, 4, fewReplicas)
 	killLeader := func() { killAll(c.stores[c.leadsMost().ID-1]) }
 	killRouter := func() {
@@ -87,7 +87,10 @@ func TestAWatchOutlastsItsLeaderAndItsRouter(t *testing.T) {
 	}
 }
 
-func TestAWatchWithTheStateMissesNothingInASplit(t *testing.T) {
+func TestEndToEndAWatchSendsTheStateOnceAcrossASplit(t *testing.T) {
 	c := startCluster(t, 3, 1, fewReplicas)
-	watchedCounters(t, c, func() {}, func() { c.ctl("shard", "split", "1", "--yes", "--wait") }, func() {})
+	split := func() { c.ctl("shard", "split", "1", "--yes", "--wait") }
+	if resets := watchedCounters(t, c, func() {}, split, func() {}); resets != 1 {
+		t.Errorf("the watch has sent the state %d times", resets)
+	}
 }

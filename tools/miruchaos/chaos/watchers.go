@@ -97,12 +97,12 @@ func (o *observers) checkWatchers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lost, split := now.since(o.before)
+	lost := now.lostSince(o.before)
 	sum := &o.cluster.watched
 	for _, w := range o.watchers {
 		counts := w.mirror.Counts()
-		if counts.HistoryGone > 0 && !lost && !split {
-			return Found{w.name + " got HISTORY_GONE, although no recovery has reported a loss and no shard has split"}
+		if counts.HistoryGone > 0 && !lost {
+			return Found{w.name + " got HISTORY_GONE, although no recovery has reported a loss"}
 		}
 		sum.watchers++
 		sum.Changes += counts.Changes
@@ -138,15 +138,14 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	})
 }
 
-// since reports whether a recovery has reported a possible loss since then, and whether a shard has split.
-func (h histories) since(before histories) (lost, split bool) {
+// lostSince reports whether a recovery has reported a possible loss since then.
+func (h histories) lostSince(before histories) (lost bool) {
 	for shard, loss := range h.newestLoss {
 		_, existed := before.newestLoss[shard]
-		split = split || !existed
 		for ; !existed && shard != 0; _, existed = before.newestLoss[shard] {
 			shard = h.parents[shard] // from which it has inherited the loss
 		}
 		lost = lost || loss > before.newestLoss[shard]
 	}
-	return lost, split
+	return lost
 }
