@@ -23,16 +23,16 @@ func (c Cut) childOf(key []byte) (child int, hashed bool) {
 	return 0, hashed
 }
 
-// heirsOf returns which children get an engine key from the copy and the track. A hashed record
-// goes to one. A record of the history goes to both, unchanged, so that a watch's position in the
-// parent is also one in each child (S21).
-func (c Cut) heirsOf(key []byte) (heirs [Children]bool) {
+// recipientsOf returns which children get an engine key from the copy and the track. A hashed
+// record goes to one. A record of the history goes to both, unchanged, so that a watch's position in
+// the parent is also one in each child (S21).
+func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
 	if keys.History.Has(key) {
 		return [Children]bool{true, true}
 	}
 	child, hashed := c.childOf(key)
-	heirs[child] = hashed
-	return heirs
+	recipients[child] = hashed
+	return recipients
 }
 
 // CopySummary describes the records that a child got. Replicas that copy at one index get the same
@@ -78,7 +78,7 @@ func (c *Copy) add(key, value []byte) error {
 	if keys.Data.Has(key) {
 		c.Keys++
 	}
-	for child, inherits := range c.Cut.heirsOf(key) {
+	for child, inherits := range c.Cut.recipientsOf(key) {
 		if !inherits || c.To[child] == nil {
 			continue
 		}

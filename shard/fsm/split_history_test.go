@@ -66,12 +66,12 @@ func TestEveryChildGoesOnWithTheHistoryOfItsParent(t *testing.T) {
 		h.commit()
 		late := h.copyChildren(func() {})
 		for _, view := range append(followed[:], late[:]...) {
-			checkHeir(h, h.childOn(view))
+			checkChildHistory(h, h.childOn(view))
 		}
 	})
 }
 
-func checkHeir(parent, child *harness) {
+func checkChildHistory(parent, child *harness) {
 	if got, want := child.storedHistory(), parent.storedHistory(); !maps.Equal(got, want) {
 		parent.t.Fatalf("the child stores the history %q, and its parent %q", got, want)
 	}

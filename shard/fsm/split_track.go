@@ -164,11 +164,11 @@ func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]eng
 		if kind == trackedPut {
 			value = r.bytes()
 		}
-		heirs := cut.heirsOf(key)
-		if r.short || heirs == [Children]bool{} {
+		recipients := cut.recipientsOf(key)
+		if r.short || recipients == [Children]bool{} {
 			return false
 		}
-		for i, inherits := range heirs {
+		for i, inherits := range recipients {
 			if inherits && children[i] != nil {
 				expiries[i] += replayWrite(b, children[i].Space(), kind, key, value)
 			}
