@@ -202,10 +202,13 @@ func (c *consumer) caughtUp() bool {
 
 // checkConsumers runs after the last fault.
 func (w *World) checkConsumers() {
-	for i := 0; i < len(w.consumers); i++ { // a split adds some
-		if c := w.consumers[i]; w.releases.level >= level.Watch && !w.poll(settleTimeout, c.caughtUp) {
-			w.fail("a consumer of shard %v is at sequence %d, %v after the last fault", c.shard, len(c.seen), settleTimeout)
-		}
+	behind := func() int { return slices.IndexFunc(w.consumers, func(c *consumer) bool { return !c.caughtUp() }) }
+	if w.releases.level < level.Watch {
+		return
+	}
+	w.poll(settleTimeout, func() bool { return behind() < 0 })
+	if i := behind(); i >= 0 {
+		w.fail("a consumer of shard %v is at sequence %d, %v after the last fault", w.consumers[i].shard, len(w.consumers[i].seen), settleTimeout)
 	}
 }
 
