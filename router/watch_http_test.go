@@ -91,3 +91,16 @@ func TestAnHTTPWatchWithBadParametersGetsAStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEventSourceWithAnOldTokenInItsURLGetsTheState(t *testing.T) {
+	h := open(t, 1, router.Config{})
+	s := h.eventSource(t, "key=k", "")
+	s.want("ready", "")
+	h.ForgetHistory("k", "1")
+	s.want("failure", "HISTORY_GONE")
+
+	s = h.eventSource(t, "key=k&with_state&resume_token="+s.lastID, "")
+	s.want("reset", "")
+	s.want("put", `"value":"1"`)
+	s.want("ready", "")
+}

@@ -198,3 +198,21 @@ func TestHTTP2RequestsAreBounded(t *testing.T) {
 		t.Error("only HTTP/2 should be refused")
 	}
 }
+
+func TestAWatchLeavesItsPlaceToOtherHTTP2Requests(t *testing.T) {
+	var h *handler
+	during := int64(-1)
+	h, err := newHandler(Config{KV: newStore(), Watch: func(context.Context, *kvpb.WatchRequest, watch.Sink) error {
+		during = h.multiplexed.Used()
+		return nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := httptest.NewRequest(http.MethodGet, watchPath, nil)
+	r.ProtoMajor = 2
+	h.ServeHTTP(httptest.NewRecorder(), r)
+	if after := h.multiplexed.Used(); during != 0 || after != 0 {
+		t.Errorf("%d places are taken during the watch, and %d after it", during, after)
+	}
+}

@@ -42,24 +42,41 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 		refuse(w, d)
 		return
 	}
+	h.streamWatch(w, r, request)
+}
+
+func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *kvpb.WatchRequest) {
+	if r.ProtoMajor > 1 { // watches have their own limit, and would keep other requests out for good
+		h.multiplexed.Release(1)
+		defer h.multiplexed.ForceAcquire(1)
+	}
 	out := newEventOutput(w, h.config.WriteTimeout, request.KeysOnly)
-	err = h.config.Watch(r.Context(), request, watch.Sink{Budget: h.budget, Copies: 1, Send: func(m *kvpb.WatchResponse, charged int) error {
+	sink := watch.Sink{Budget: h.budget, Copies: 1, Send: func(m *kvpb.WatchResponse, charged int) error {
 		defer h.budget.Release(charged)
 		if r.Method == http.MethodHead {
 			out.begin()
 			return errHeadSent
 		}
 		return out.send(m)
-	}})
-	d := kvpb.DetailOf(err)
-	startOver := request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
+	}}
+	d := kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
+	if !out.begun && startsOver(request, d) {
+		// A browser cannot drop a token that is in its URL, and would present it for ever.
+		request.ResumeToken = nil
+		d = kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
+	}
 	switch {
 	case d == nil: // the client is gone
-	case out.begun || startOver:
-		out.fail(d, startOver)
+	case out.begun || startsOver(request, d):
+		out.fail(d, startsOver(request, d))
 	default:
 		refuseRequest(w, r, d)
 	}
+}
+
+// startsOver reports whether the state makes up for the failure of a watch.
+func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
+	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
 
 // refuseRequest is refuse for a request that may be a browser's watch. An EventSource gives up for
