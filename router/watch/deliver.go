@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxMessageBytes is the size at which a message ends.
+	// maxMessageBytes bounds a message that has more than one change.
 	maxMessageBytes = 64 << 10
 	// freeMessageBytes are not charged. The limit on watches bounds such messages.
 	freeMessageBytes = 2 << 10
@@ -18,12 +18,13 @@ const (
 	maxRoomWait = 30 * time.Second
 )
 
-// sendEvents sends the events in as few messages as they fit, the last one with the token.
+// sendEvents sends the events in as few messages as they fit, the last one with the token. Clients
+// that do not read can fill the budget for good, so it prefers free messages while that is scarce.
 func (w *watch) sendEvents(events []*event, token []byte) error {
 	for {
-		n, bytes := 0, 0
-		for ; n < len(events) && bytes < maxMessageBytes; n++ {
-			bytes += events[n].sentBytes()
+		n, bytes := fitting(events, maxMessageBytes)
+		if bytes > freeMessageBytes && w.sink.Budget.Scarce() {
+			n, bytes = fitting(events, freeMessageBytes)
 		}
 		if n == len(events) {
 			return w.sendMessage(events, bytes, token)
@@ -33,6 +34,18 @@ func (w *watch) sendEvents(events []*event, token []byte) error {
 		}
 		events = events[n:]
 	}
+}
+
+// fitting returns how many events fit a message of limit bytes, and their size. The first always fits.
+func fitting(events []*event, limit int) (n, bytes int) {
+	for _, e := range events {
+		if n > 0 && bytes+e.sentBytes() > limit {
+			break
+		}
+		n++
+		bytes += e.sentBytes()
+	}
+	return n, bytes
 }
 
 func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {

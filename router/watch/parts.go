@@ -127,6 +127,7 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
 			w.hub.metrics.overflows.Inc()
+			w.notify() // it may have looked for parts that are behind already, and be about to sleep
 		default:
 			p.position = at
 			w.enqueue(e)

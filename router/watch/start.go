@@ -25,7 +25,9 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 		return kvpb.Error(d)
 	}
 	if !r.WithState {
-		return nil
+		// The first token precedes all changes. A client that had some of them and no token would
+		// begin again after a failure, and so miss the next ones.
+		return w.flush()
 	}
 	return w.sendState(now)
 }
@@ -114,10 +116,7 @@ func (w *watch) sendState(first []mark) error {
 		var events []*event
 		for _, r := range scanned.Records {
 			if r.Version <= markOf(first, partition.Of(r.Key)).version {
-				events = append(events, &event{change: kvpb.Change{
-					Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
-					Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs,
-				}})
+				events = append(events, w.stateEvent(r))
 			}
 		}
 		if err := w.failure(); err != nil || len(events) == 0 {
@@ -143,6 +142,23 @@ func (w *watch) sendState(first []mark) error {
 		return kvpb.Error(d)
 	}
 	return nil
+}
+
+// stateEvent takes over a record of the state.
+//
+// The values of a scan count against its window. Nothing counts the value of a single key while its
+// message waits for memory, and thousands of watches may ask for it at once. So a large one is
+// dropped, and read again once its message is charged.
+func (w *watch) stateEvent(r *kvpb.Record) *event {
+	e := &event{change: kvpb.Change{
+		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
+		Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs,
+	}}
+	if w.selection.exact && len(r.Value) > freeMessageBytes {
+		e.large = &largeValue{length: len(r.Value)}
+		e.change.Value, r.Value = nil, nil
+	}
+	return e
 }
 
 func markOf(marks []mark, hash partition.Hash) mark {
