@@ -49,9 +49,19 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client", "router/coord"},
+		except:   []string{"router/client", "router/coord", "router/parts", "router/routes"},
 		only:     []string{"router"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
+	},
+	{
+		imported: "router/parts",
+		only:     []string{"router", "tools/simulator"},
+		why:      "only routers divide calls between shards, and the simulator stands in for them",
+	},
+	{
+		imported: "router/routes",
+		only:     []string{"router", "tools/simulator"},
+		why:      "only routers keep a table of routes, and the simulator stands in for them",
 	},
 	{
 		imported: "router/client",

@@ -54,6 +54,8 @@ type mutant struct {
 	rounds int
 	// test, if set, must find the bug instead of the simulator.
 	test *directed
+	// splits: only seeds with splits are run.
+	splits bool
 	// real: only a real cluster shows it.
 	real       bool
 	chaosFlags string // with which miruchaos finds it
@@ -96,13 +98,16 @@ func (m *mutant) check() error {
 
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
 
+// withSplits marks a patch that no seed without splits can find.
+var withSplits = regexp.MustCompile(`(?m)^Found by the seeds with splits\.$`)
+
 // apply patches copies of the files and returns their names.
 func (m *mutant) apply() ([]string, error) {
 	patch, err := os.ReadFile(m.patch)
 	if err != nil {
 		return nil, err
 	}
-	m.test = directedBy(patch)
+	m.test, m.splits = directedBy(patch), withSplits.Match(patch)
 	if match := inRealCluster.FindSubmatch(patch); match != nil {
 		m.real, m.chaosFlags = m.test == nil, string(match[1])
 	}
@@ -172,7 +177,7 @@ var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
 // runSimulator runs the patched simulator and expects a seed to fail.
 func (m *mutant) runSimulator() error {
 	began := time.Now()
-	out, err := exec.Command(m.binary(), "-seeds", fmt.Sprint(m.seeds)).CombinedOutput()
+	out, err := exec.Command(m.binary(), "-seeds", fmt.Sprint(m.seeds), fmt.Sprint("-splits=", m.splits)).CombinedOutput()
 	find := found.FindSubmatch(out)
 	if err == nil || find == nil {
 		return fmt.Errorf("%s found nothing: %s", plural.Of(m.seeds, "seed"), out)

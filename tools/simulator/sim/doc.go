@@ -10,7 +10,7 @@
 //
 //	a random fault     a case in injector.inject (faults.go); end it in healAndCheck (run.go)
 //	a fault sequence   a func(*World), listed in World.scenario (scenarios.go)
-//	one around a split a func(*World), listed in splitScenarios (split.go)
+//	one around a split a func(*scene), listed in directedSplits (split_scene.go)
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go

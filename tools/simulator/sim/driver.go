@@ -19,6 +19,8 @@ type driver struct {
 	// An unreachable driver gets no reports. An idle one plans no moves, so it does not notice
 	// that it is deposed.
 	unreachable, idle bool
+	// A frozen driver instructs the stores, but neither reads nor writes etcd.
+	frozen bool
 
 	heard map[ident.StoreID]bool // in this term
 	moves map[ident.ShardID]*move
@@ -52,7 +54,7 @@ func (d *driver) leads() bool { return d == d.pd.newest() && !d.dead }
 
 // round acts on the stores' reports and schedules the next round.
 func (d *driver) round() {
-	if d.dead {
+	if d.dead || d.frozen {
 		return
 	}
 	if d.rounds++; d.rounds%readEvery == 0 && d.leads() {

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -17,8 +18,7 @@ import (
 // In runs with splits, the drivers split random shards with the real pd/cluster, and their children
 // again. Each initial shard is a key space of its own, with the whole hash range.
 //
-// A directed scenario goes into splitScenarios. It begins a split with World.beginSplit, waits for
-// a state with World.awaitSplit, and sets splits.onMoment to act at an exact step.
+// Half of these runs have random faults, and half a directed scenario (split_scene.go).
 
 // SplitSeeds is the first seed of the runs with splits. All higher seeds have them too.
 const SplitSeeds = 1 << 50
@@ -30,6 +30,10 @@ type splits struct {
 	// onMoment, if set, is called when a split reaches a moment, in the middle of an event. It must
 	// only schedule what it does.
 	onMoment func(m moment, n *node)
+	// withholds, if set, sees each instruction first, and may keep it from its store.
+	withholds func(*pdpb.Order) bool
+	// damaged is set while a scenario has made the replicas differ.
+	damaged bool
 
 	ended, void int
 }
@@ -65,9 +69,12 @@ func (s *shape) drawSplits(w *World) {
 	s.faultDuration = 1200 * millisecond
 	s.keys = 6
 	w.releases.finishing = true
+	if d := directedSplitOf(w.seed); d != nil {
+		d.reshape(w, s)
+	}
 }
 
-// splitScenarios are those of the runs with splits.
+// splitScenarios are the random ones of the runs with splits.
 func splitScenarios() []scenario {
 	return []scenario{
 		{name: "splits in chaos", act: splitAtRandom, chaos: true},

@@ -140,6 +140,8 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	begun := x.lineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
+	case is.Split.Diverged && !x.world.splits.damaged:
+		x.world.fail("the split of shard %d reports a damaged replica, and there is none: %s", is.Id, is.Split.CancelReason)
 	case x.lineage.children[ident.ShardID(is.Id)] != nil:
 		x.world.fail("the split of shard %d is void, and its children have served", is.Id)
 	case begun != nil && (is.Generation <= begun.record.Generation || is.Version <= begun.record.Version):

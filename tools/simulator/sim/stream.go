@@ -175,7 +175,9 @@ func (n *node) execute(incarnation int, o *pdpb.Orders) {
 	}
 	n.store.NoteClusterLevel(level.Of(o.Level))
 	for _, each := range o.Orders {
-		n.store.Execute(each)
+		if withholds := n.world.splits.withholds; withholds == nil || !withholds(each) {
+			n.store.Execute(each)
+		}
 	}
 	n.kick()
 }

@@ -1,0 +1,287 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A batch, a scan and a range deletion run on the real router/parts and router/routes (S19, S20).
+// Each loses a response of the parent, and finishes with the shards that then have the keys.
+
+// callsAcrossASplit has the children finish the calls.
+func callsAcrossASplit(s *scene) {
+	calls := s.startCalls()
+	s.end()
+	s.finishCalls(calls, s.children...)
+}
+
+// callsAcrossASplitAndBack sends the calls to children that never serve. The recovered parent
+// finishes them.
+func callsAcrossASplitAndBack(s *scene) {
+	calls := s.startCalls()
+	s.quiet()
+	away := s.followers[0]
+	s.endUnreported(away)
+	s.awaitRoutes(calls, s.children...)
+	s.loseAllBut(away)
+	s.awaitState(stateVoid)
+	s.finishCalls(calls, targetShard)
+	s.resumeClients()
+	away.start()
+}
+
+// callKeys is the number of keys of each call, callPage that of a page or a step.
+const callKeys, callPage = 8, 2
+
+// startCalls makes a split ready, and takes each call to its lost response.
+func (s *scene) startCalls() []*call {
+	s.makeReady()
+	scanned, deleted := s.keysOfBothChildren("1/scan/"), s.keysOfBothChildren("1/wipe/")
+	filling := s.newCall(2)
+	filling.batch(put, slices.Concat(scanned, deleted))
+	s.await("the keys are written", func() bool { return filling.done })
+
+	calls := []*call{s.newCall(0), s.newCall(1), s.newCall(s.rng.IntN(2))}
+	calls[0].batch(increment, s.keysOfBothChildren("1/batch/"))
+	calls[1].scan("1/scan/", scanned)
+	calls[2].deleteRange("1/wipe/", deleted)
+	s.await("each call has lost a response", func() bool { return !slices.ContainsFunc(calls, func(c *call) bool { return c.lost == 0 }) })
+	return calls
+}
+
+// keysOfBothChildren returns sorted keys, half of them in each child.
+func (s *scene) keysOfBothChildren(prefix string) (keys []string) {
+	for i := range callKeys {
+		key := fmt.Sprint(prefix, i, "-", s.rng.IntN(100))
+		for !inRange(s.pd.records[s.children[i%2]-1].Range, key) {
+			key += "+"
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func (s *scene) awaitRoutes(calls []*call, shards ...ident.ShardID) {
+	s.await(fmt.Sprintf("the calls are routed to %v", shards), func() bool {
+		return !slices.ContainsFunc(calls, func(c *call) bool { return c.cache.Table().Routes()[0].Shard != shards[0] })
+	})
+}
+
+// finishCalls delivers responses again once the calls are routed to the shards.
+func (s *scene) finishCalls(calls []*call, shards ...ident.ShardID) {
+	s.awaitRoutes(calls, shards...)
+	for _, c := range calls {
+		c.responses = 10 * callKeys
+	}
+	s.await("the calls are done", func() bool { return !slices.ContainsFunc(calls, func(c *call) bool { return !c.done }) })
+	rest := s.newCall(10 * callKeys)
+	rest.scan("1/wipe/", nil)
+	s.await("the deleted range is scanned", func() bool { return rest.done })
+}
+
+// call stands in for a router with one call in flight.
+type call struct {
+	world   *World
+	cache   routes.Cache
+	session clientSession
+	// responses is how many more are delivered. Later ones are lost.
+	responses, lost int
+	done            bool
+}
+
+func (w *World) newCall(responses int) *call {
+	w.sessions++
+	c := &call{world: w, session: clientSession{client: w.sessions}, responses: responses}
+	c.watchRoutes()
+	return c
+}
+
+// watchRoutes applies the driver's full table now and then. It may be older than a refusal.
+func (c *call) watchRoutes() {
+	w := c.world
+	if c.done {
+		return
+	}
+	if err := c.cache.Apply(proto.CloneOf(w.pd.newest().view.Routes(nil, w.wallTime()))); err != nil {
+		w.fail("the driver's routes: %v", err)
+	}
+	w.after(w.between(10*millisecond, 100*millisecond), c.watchRoutes)
+}
+
+func (c *call) nextSession() *kvpb.Session {
+	c.session.sequence++
+	return &kvpb.Session{Client: c.session.client, Sequence: c.session.sequence, AnsweredBelow: c.session.sequence, FirstSentMs: c.world.clock()}
+}
+
+// send tries the pinned shard at random stores until it responds. It passes nil to then if other
+// routes have replaced the shard.
+func (c *call) send(pin parts.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
+	w, route := c.world, pin.Route(c.cache.Table())
+	if route == nil {
+		then(nil)
+		return
+	}
+	n, settled := pick(w, w.nodes...), false
+	settle := func(r *kvpb.Response) {
+		if settled {
+			return
+		}
+		settled = true
+		if c.accept(pin.Shard, r) {
+			then(r)
+			return
+		}
+		w.after(w.between(2*millisecond, 15*millisecond), func() { c.send(pin, request, then) })
+	}
+	w.after(100*millisecond, func() { settle(nil) })
+	if !n.up() {
+		return
+	}
+	sent := proto.CloneOf(request)
+	sent.Id, sent.Target = 1, proto.CloneOf(route.Target)
+	n.store.Submit(&store.Request{Call: sent, Respond: func(_ *store.Request, r *kvpb.Response) {
+		r = proto.CloneOf(r)
+		w.after(w.between(50*microsecond, 2*millisecond), func() { settle(r) })
+	}})
+	n.kick()
+}
+
+// accept reports whether a response, nil after a timeout, ends the tries. It learns from refusals.
+func (c *call) accept(from ident.ShardID, r *kvpb.Response) bool {
+	switch d := r.GetError(); {
+	case d.GetSuccessors() != nil:
+		if err := c.cache.Split(from, d.Successors); err != nil {
+			c.world.fail("a refusal: %v", err)
+		}
+	case r == nil, d != nil:
+	case c.responses == 0:
+		c.lost++
+	default:
+		c.responses--
+		return true
+	}
+	return false
+}
+
+// begin shows the checker an operation that the call does on a key.
+func (c *call) begin(kind operationKind, key string) *operation {
+	o := &operation{shard: targetShard, kind: kind, key: key, began: c.world.now}
+	c.world.checker.noteBegin(o)
+	return o
+}
+
+// batch puts or increments the keys. The checker sees to it that each takes effect once, and gets
+// its own result.
+func (c *call) batch(kind operationKind, keys []string) {
+	var operations []*operation
+	request := &kvpb.BatchWriteRequest{}
+	for _, key := range keys {
+		o := c.begin(kind, key)
+		write := &kvpb.Write{Is: &kvpb.Write_Put{Put: o.request(nil).GetPut()}}
+		if kind == increment {
+			write.Is = &kvpb.Write_Increment{Increment: o.request(nil).GetIncrement()}
+		}
+		operations, request.Writes = append(operations, o), append(request.Writes, write)
+	}
+	c.sendParts(parts.NewBatch(request, 1<<20), c.nextSession(), operations)
+}
+
+func (c *call) sendParts(b *parts.Batch, session *kvpb.Session, operations []*operation) {
+	if r := b.Response(); r != nil {
+		c.endBatch(operations, r.GetBatchWrite().GetAnswers())
+		return
+	}
+	for _, p := range b.Next(c.cache.Table()) {
+		c.send(p.Pin, &kvpb.Request{Session: session, Call: &kvpb.Request_BatchWrite{BatchWrite: p.Request}}, func(r *kvpb.Response) {
+			if r == nil {
+				b.Moved(p, &parts.Doubt{Session: session})
+			} else {
+				b.Answered(p, r)
+			}
+			c.sendParts(b, session, operations)
+		})
+	}
+}
+
+func (c *call) endBatch(operations []*operation, answers []*kvpb.WriteAnswer) {
+	c.done = true
+	for i, o := range operations {
+		o.ended, o.outcome = c.world.now, answered
+		o.answer = &kvpb.Response{Answer: &kvpb.Response_Put{Put: answers[i].GetPut()}}
+		if o.kind == increment {
+			o.answer.Answer = &kvpb.Response_Increment{Increment: answers[i].GetIncrement()}
+		}
+		c.world.checker.checkEnd(o)
+	}
+}
+
+// scan expects exactly the wanted keys under a prefix, each once.
+func (c *call) scan(prefix string, want []string) {
+	var got []string
+	var read func(hashes partition.Range, start []byte)
+	open := 0
+	read = func(hashes partition.Range, start []byte) {
+		for _, piece := range parts.Divide(c.cache.Table(), hashes) {
+			open++
+			page := &kvpb.ScanPageRequest{Start: start, End: prefixEnd(prefix), Limit: callPage}
+			c.send(piece.Pin, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: page}}, func(r *kvpb.Response) {
+				records := r.GetScanPage().GetRecords()
+				switch {
+				case r == nil:
+					read(piece.Hashes, start)
+				case r.GetScanPage().More:
+					read(piece.Hashes, append(slices.Clone(records[len(records)-1].Key), 0))
+				}
+				for _, record := range piece.Own(records) {
+					got = append(got, string(record.Key))
+				}
+				open--
+				c.done = open == 0
+				if slices.Sort(got); c.done && !slices.Equal(got, want) {
+					c.world.fail("a scan across a split shows %q, and the keys are %q", got, want)
+				}
+			})
+		}
+	}
+	read(partition.Whole, []byte(prefix))
+}
+
+// prefixEnd is the first key after those with a prefix that ends in a slash.
+func prefixEnd(prefix string) []byte { return []byte(prefix[:len(prefix)-1] + "0") }
+
+// deleteRange deletes the keys under a prefix, and expects each to be counted once.
+func (c *call) deleteRange(prefix string, keys []string) {
+	for _, key := range keys {
+		c.begin(remove, key).outcome = unknown // no response shows what it deleted
+	}
+	d := parts.NewDeletion(partition.Whole, []byte(prefix))
+	var step func(*kvpb.Session)
+	step = func(session *kvpb.Session) {
+		route, from := d.Next(c.cache.Table())
+		page := &kvpb.DeletePageRequest{Start: from, End: prefixEnd(prefix), Limit: callPage}
+		c.send(parts.PinOf(route), &kvpb.Request{Session: session, Call: &kvpb.Request_DeletePage{DeletePage: page}}, func(r *kvpb.Response) {
+			if r == nil {
+				step(session)
+				return
+			}
+			d.Answered(route, r.GetDeletePage())
+			c.done = d.Done()
+			switch {
+			case !c.done:
+				step(c.nextSession())
+			case d.Deleted() != uint64(len(keys)):
+				c.world.fail("a range deletion across a split counts %d of %d keys", d.Deleted(), len(keys))
+			}
+		})
+	}
+	step(c.nextSession())
+}

@@ -1,0 +1,109 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// These scenarios disturb a split before its parent ends.
+
+func firstLevel(w *World, _ *shape) { w.releases.level = level.First }
+
+func delayRaise(w *World) { w.pd.newest().view.SetRaiseAfter(time.Hour) }
+
+// splitFromFirstLevel splits a shard whose versions have no base. They must go on without a jump
+// (S5).
+func splitFromFirstLevel(s *scene) {
+	c := newClient(s.World, 1000)
+	s.write(c, &operation{key: "1/old"})
+	before := c.known["1/old"].version
+	s.expect("the shard is at the first level", s.releases.level == level.First)
+	s.pd.newest().view.SetRaiseAfter(0)
+	s.castRoles()
+	s.begin()
+	s.awaitEnded()
+	s.write(c, &operation{key: "1/old"})
+	after, writes := c.known["1/old"].version, len(s.checker.history(s.checker.home(targetShard, "1/old")).effects)
+	s.expect("versions grow by one for each write", before < after && after-before < uint64(writes))
+}
+
+// crashWhileCopying kills a store before its copy is recorded. That attempt must end, and the next
+// must succeed (S8).
+func crashWhileCopying(s *scene) {
+	s.castRoles()
+	victim := pick(s.World, s.nodes...)
+	victim.pause(copierLoop)
+	s.begin()
+	s.awaitStage(victim, pdpb.SplitStage_SPLIT_STAGE_COPYING)
+	victim.crash()
+	victim.start()
+	s.awaitState(stateVoid)
+	s.begin()
+	s.awaitEnded()
+}
+
+// crashWhileFollowing kills a store that has its copy and writes to replay, some of them with an
+// expiry. It must go on from the track, in the same attempt (S10).
+func crashWhileFollowing(s *scene) {
+	s.castRoles()
+	victim, slow := s.leader, s.followers[0] // a follower replays in the turn in which it applies
+	slow.pause(copierLoop)
+	s.begin()
+	s.awaitStage(victim, pdpb.SplitStage_SPLIT_STAGE_COPIED)
+	c := newClient(s.World, 1000)
+	s.write(c, &operation{key: "1/lasting/t", ttl: 60_000})
+	s.write(c, &operation{key: s.newKey(targetShard)})
+	s.focusClients()
+	s.await("the store has writes to replay", func() bool { return victim.reportOf(targetShard).GetSplit().GetBacklogBytes() > 0 })
+	victim.crash()
+	victim.start()
+	s.spreadClients()
+	slow.resume(copierLoop)
+	s.awaitEnded()
+	s.awaitReported("all stores run the children", func() bool { return s.runsChildren(s.nodes...) })
+}
+
+// copiesThatDiffer gives one replica a record that the others lack. The split must not spread the
+// damage (S9).
+func copiesThatDiffer(s *scene) {
+	s.castRoles()
+	s.quiet()
+	damaged, key := s.followers[0], keys.AppendData(nil, []byte("1/stray"))
+	space := engine.Space(damaged.rows[targetShard].Space)
+	s.splits.damaged = true
+	damaged.tamper(func(b engine.Batch) { b.Put(space, key, []byte("stray")) })
+	s.begin()
+	s.awaitState(stateVoid)
+	s.expect("the split is given up because of the difference", s.parent().Split.Diverged)
+	damaged.tamper(func(b engine.Batch) { b.Delete(space, key) })
+	s.splits.damaged = false
+	s.resumeClients()
+}
+
+// tamper changes a store's data without the knowledge of the store or the checker.
+func (n *node) tamper(fill func(engine.Batch)) {
+	b := n.engine.NewBatch()
+	defer b.Release()
+	fill(b)
+	if err := n.engine.Commit(b, true); err != nil {
+		n.world.fail("change the data of store %v: %v", n.id, err)
+	}
+}
+
+// rejoinBeforeTheEnd changes a replica ID of the parent after EndShard was sent. That instruction
+// must have no effect, and the next one must end the shard (S12).
+func rejoinBeforeTheEnd(s *scene) {
+	s.makeReady()
+	victim := s.followers[0]
+	s.restartWithoutLogs(victim)
+	s.awaitReported("the store has rejoined", func() bool { return s.leader.hasVoter(victim.reportOf(targetShard)) })
+	s.end()
+	s.advance(60 * millisecond)
+	s.expect("an EndShard for the former members has no effect", !s.leader.hasEnded())
+	s.holding = false
+	s.awaitEnded()
+}

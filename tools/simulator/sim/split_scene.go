@@ -1,0 +1,296 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// directedSplit is a scenario that leads the split of targetShard into one situation.
+//
+// It runs on three stores, and no random fault disturbs it. It must therefore reach its situation
+// with every seed, and fails the run otherwise. The seed still decides the timing and the settings.
+type directedSplit struct {
+	name  string
+	shape func(w *World, s *shape) // sets what it needs, before the cluster is made; optional
+	begin func(w *World)           // as in scenario
+	act   func(s *scene)
+}
+
+func directedSplits() []directedSplit {
+	return []directedSplit{
+		{name: "split with power failure", shape: logOnDisk, act: splitWithPowerFailure},
+		{name: "split from level 1", shape: firstLevel, begin: delayRaise, act: splitFromFirstLevel},
+		{name: "crash while copying", act: crashWhileCopying},
+		{name: "crash while following", act: crashWhileFollowing},
+		{name: "copies that differ", act: copiesThatDiffer},
+		{name: "rejoin before the end", act: rejoinBeforeTheEnd},
+		{name: "retry at a child", act: retryAtAChild},
+		{name: "late EndShard", act: lateEndShard},
+		{name: "slow leader with a lease", shape: fastWithLeases, act: slowLeaderWithALease},
+		{name: "end without a driver", act: endWithoutADriver},
+		{name: "slow followers at the end", act: slowFollowers},
+		{name: "stuck follower at the end", act: stuckFollower},
+		{name: "proof on a follower alone", act: proofOnAFollower},
+		{name: "proof on the leader alone", act: proofOnTheLeader},
+		{name: "proof without any copy", shape: shortLog, act: proofWithoutAnyCopy},
+		{name: "child sealed before it begins", shape: shortLog, act: childSealedEarly},
+		{name: "one child without any state", act: childWithoutState},
+		{name: "etcd older than the split", act: etcdOlderThanTheSplit},
+		{name: "calls across a split", act: callsAcrossASplit},
+		{name: "calls across a split and back", act: callsAcrossASplitAndBack},
+	}
+}
+
+// directedSplitOf returns the scenario of every second seed with splits, and nil for all others.
+// The period is odd, so that a campaign that takes every fourth seed also meets all scenarios.
+func directedSplitOf(seed uint64) *directedSplit {
+	all := directedSplits()
+	slot := (seed - SplitSeeds) % uint64(2*len(all)+1)
+	if seed < SplitSeeds || slot%2 == 0 {
+		return nil
+	}
+	return &all[slot/2]
+}
+
+// reshape removes from a run all that could keep the scenario from its situation.
+func (d *directedSplit) reshape(w *World, s *shape) {
+	s.stores, s.replicas, s.shards, s.members = 3, 3, 1, [][]int{w.rng.Perm(3)}
+	s.moves, s.quorumLoss, s.largeValues, s.lazy = false, false, false, false
+	s.tinyLog, s.retain, s.clients = false, 1<<20, 2
+	s.chunkBytes = max(s.chunkBytes, 512)
+	if d.shape != nil {
+		d.shape(w, s)
+	}
+}
+
+func (d *directedSplit) scenario(w *World) scenario {
+	return scenario{name: d.name, begin: d.begin, chaos: w.odds(0.15), act: func(w *World) {
+		s := &scene{World: w}
+		w.splits.withholds = s.withholds
+		d.act(s)
+		w.splits.withholds, w.splits.random = nil, true
+	}}
+}
+
+// scene is the state of a directed split. Once the run has failed, no event runs any more and later
+// failures are ignored, so a scenario need not check each step.
+type scene struct {
+	*World
+	// The roles in the parent, and the children of the latest attempt.
+	leader    *node
+	followers []*node
+	children  []ident.ShardID
+
+	// While holding, the instructions that end the parent or raise its fence are not delivered.
+	holding  bool
+	endShard *pdpb.Order // the first that was held
+	keys     int         // that newKey has returned
+}
+
+// sceneTimeout bounds each wait of a scenario.
+const sceneTimeout = 5 * second
+
+// await runs events until the condition holds, and stops right after the event that caused it.
+func (s *scene) await(what string, holds func() bool) {
+	if !s.until(sceneTimeout, holds) {
+		s.fail("the scenario waits in vain until %s; %s", what, s.unfinishedSplit())
+	}
+}
+
+// awaitReported is await for a condition on reports, which are too costly to read at each event.
+func (s *scene) awaitReported(what string, holds func() bool) {
+	if !s.poll(sceneTimeout, holds) {
+		s.fail("the scenario waits in vain until %s; %s", what, s.unfinishedSplit())
+	}
+}
+
+func (s *scene) expect(what string, holds bool) {
+	if !holds {
+		s.fail("the scenario expects that %s; the parent is %v", what, s.parent().Shard)
+	}
+}
+
+func (s *scene) parent() shardRecord { return s.pd.records[targetShard-1] }
+
+func (s *scene) state() metapb.SplitState { return s.parent().GetSplit().GetState() }
+
+// The states of a split.
+const (
+	stateReady = metapb.SplitState_SPLIT_STATE_READY
+	stateDone  = metapb.SplitState_SPLIT_STATE_DONE
+	stateVoid  = metapb.SplitState_SPLIT_STATE_VOID
+)
+
+func (s *scene) awaitState(state metapb.SplitState) {
+	s.expect("the split becomes "+state.String(), s.awaitSplit(targetShard, state, sceneTimeout))
+}
+
+func (s *scene) awaitEnded() {
+	s.await("etcd has the end", func() bool { return s.parent().GetSplit().Ended() })
+}
+
+// castRoles waits until the shard has a leader and may split.
+func (s *scene) castRoles() {
+	s.advance(s.between(20*millisecond, 80*millisecond))
+	s.awaitReported("the shard may split", func() bool {
+		return s.releases.level >= level.Split && s.pd.newest().view.MaySplit(targetShard, s.wallTime()) == nil
+	})
+	s.leader, s.followers = s.roles()
+}
+
+// begin begins an attempt.
+func (s *scene) begin() {
+	s.expect("the split begins", s.beginSplit(targetShard))
+	s.children = nil
+	for _, id := range s.parent().Split.ChildIDs() {
+		s.children = append(s.children, ident.ShardID(id))
+	}
+}
+
+// makeReady takes a split to the point where its leader is about to get EndShard. The scenario
+// then decides when that happens, with end.
+func (s *scene) makeReady() {
+	s.castRoles()
+	s.holding = true
+	s.begin()
+	s.await("the leader is told to end the shard", func() bool { return s.endShard != nil })
+}
+
+func (s *scene) withholds(o *pdpb.Order) bool {
+	if !s.holding {
+		return false
+	}
+	if s.endShard == nil && o.GetEndShard() != nil {
+		s.endShard = o
+	}
+	return o.GetEndShard() != nil || o.GetRaiseFence() != nil
+}
+
+// end delivers the EndShard that was held.
+func (s *scene) end() {
+	s.leader.store.Execute(s.endShard)
+	s.leader.kick()
+}
+
+// endOnlyOn commits the end, and lets only one store apply it and begin the children.
+func (s *scene) endOnlyOn(n *node) {
+	for _, other := range s.others(n) {
+		other.pause(applierLoop)
+	}
+	s.advance(s.shape.applierDelay) // a turn may be scheduled already
+	s.end()
+	s.awaitReported("one store runs the children", func() bool { return s.runsChildren(n) })
+	for _, other := range s.others(n) {
+		s.expect("the others have not ended", !other.hasEnded())
+	}
+}
+
+func (s *scene) others(n *node) []*node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(other *node) bool { return other == n })
+}
+
+// quiet stops the clients, and waits until all stores have applied the same writes.
+func (s *scene) quiet() {
+	s.stopClients()
+	s.awaitReported("all stores have caught up", func() bool {
+		return s.behind() == "" && !slices.ContainsFunc(s.clients, func(c *client) bool { return !c.idle })
+	})
+}
+
+// restartWithoutLogs deletes the logs of stores, so that they lose their replica IDs.
+func (s *scene) restartWithoutLogs(nodes ...*node) {
+	for _, n := range nodes {
+		n.crash()
+		n.loseLog()
+	}
+	for _, n := range nodes {
+		n.start()
+	}
+}
+
+// newKey returns an unused key in the range of a shard.
+func (s *scene) newKey(id ident.ShardID) string {
+	for {
+		s.keys++
+		if key := fmt.Sprint("1/new", s.keys); inRange(s.pd.records[id-1].Range, key) {
+			return key
+		}
+	}
+}
+
+// write runs a put of a client until it is acknowledged.
+func (s *scene) write(c *client, o *operation) {
+	o.shard, o.kind = targetShard, put
+	c.do(o, func(*operation) {})
+	s.await("a put ends", func() bool { return o.outcome != pending })
+	if o.outcome != answered && s.failure == "" {
+		s.write(c, &operation{key: o.key, ttl: o.ttl, padding: o.padding})
+	}
+}
+
+// writeToChildren writes a new key of each child, as a client that does not know of the split.
+func (s *scene) writeToChildren() {
+	for _, id := range s.children {
+		s.awaitLeader(id)
+		s.write(newClient(s.World, 1000), &operation{key: s.newKey(id)})
+	}
+}
+
+func (s *scene) awaitLeader(id ident.ShardID) {
+	s.awaitReported(fmt.Sprintf("shard %v has a leader", id), func() bool { return s.World.leader(id) != nil })
+}
+
+// successors are the children as a store that has ended names them.
+func (s *scene) successors() (all []*kvpb.Successor) {
+	p := s.parent()
+	for _, c := range p.Split.Children {
+		epoch := &metapb.Epoch{Generation: p.Generation + 1, Version: p.Version + 1}
+		all = append(all, &kvpb.Successor{Shard: c.Shard, Range: c.Range, Epoch: epoch})
+	}
+	return all
+}
+
+func (s *scene) runsChildren(nodes ...*node) bool {
+	for _, n := range nodes {
+		for _, id := range s.children {
+			if n.reportOf(id).GetState() != pdpb.ReplicaState_REPLICA_STATE_RUNNING {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (s *scene) awaitStage(n *node, stage pdpb.SplitStage) {
+	s.awaitReported(fmt.Sprintf("store %v is at %v", n.id, stage), func() bool { return n.reportOf(targetShard).GetSplit().GetStage() == stage })
+}
+
+// reportOf returns the store's report of a shard, or nil.
+func (n *node) reportOf(id ident.ShardID) *pdpb.ReplicaReport {
+	for _, r := range n.reports() {
+		if ident.ShardID(r.Shard) == id {
+			return r
+		}
+	}
+	return nil
+}
+
+func (n *node) hasEnded() bool { return n.reached(targetShard).conf.End != nil }
+
+// pause stalls the loops of a kind until resume or a restart.
+func (n *node) pause(kind loopKind) { n.stall(kind, 100*sceneTimeout) }
+
+func (n *node) resume(kind loopKind) {
+	for _, l := range n.loops {
+		if l.kind == kind {
+			l.stall = 0
+			n.world.after(0, l.run)
+		}
+	}
+}
