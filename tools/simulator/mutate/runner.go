@@ -186,6 +186,6 @@ func (m *mutant) runSimulator() error {
 	if len(text) > 140 {
 		text = text[:140] + "..."
 	}
-	fmt.Fprintf(m.out, "%-32s %4s seeds  %4.1f s  %-15s %s\n", m.name(), find[1], time.Since(began).Seconds(), find[2], text)
+	fmt.Fprintf(m.out, "%-32s seed %4s  %4.1f s  %-15s %s\n", m.name(), find[1], time.Since(began).Seconds(), find[2], text)
 	return nil
 }
