@@ -79,6 +79,8 @@ func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
 	for level := range c.featureLevel().Newest {
 		needed = append(needed, fmt.Sprint("feature level ", level+1))
 	}
+	// Levels 4 and 5 came together, so no cluster stays at 4.
+	needed = slices.DeleteFunc(needed, func(format string) bool { return format == "feature level 4" })
 	for _, dir := range storedBuilds(t) {
 		stored := readLines(t, filepath.Join(dir, "formats.txt"))
 		needed = slices.DeleteFunc(needed, func(format string) bool { return slices.Contains(stored, format) })
