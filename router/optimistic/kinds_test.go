@@ -48,6 +48,10 @@ var shardExamples = map[command.Kind]command.Command{
 	command.RaiseFence:  {Fence: command.Fence{Term: 1}},
 	command.RaiseLevel:  {Number: int64(level.Newest)},
 	command.Tick:        {},
+	command.Mark:        {Value: []byte("a split")},
+	command.EndShard:    {Value: []byte("a split")},
+	command.FeedSet:     {Number: 1},
+	command.FeedTrim:    {Number: 1},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 }
 

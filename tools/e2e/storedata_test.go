@@ -92,7 +92,8 @@ func (p *process) listenOn(host string) {
 }
 
 // ageData leaves the traces of a long life: table files and write-ahead logs,
-// a split, moved replicas, a drained store, a changed setting, a user, and keys about to expire.
+// a split, moved replicas, a drained store, a changed setting, a user, a history of changes,
+// and keys about to expire.
 // Store 1 gets its replicas back after keys that it once held were deleted.
 func (c *cluster) ageData() {
 	c.t.Helper()
@@ -114,11 +115,13 @@ func (c *cluster) ageData() {
 	c.deleteSamples("doomed/")
 	c.ctl("store", "undrain", "1")
 	c.drainFully(4)
-	c.writeSamples("last")
-	c.writeLaterSamples("last")
-
 	kv := c.open()
 	defer kv.Close()
+	if c.featureLevel().Level >= 5 {
+		tallyToken(c.t.Context(), c.t, kv) // the shards record the changes that follow
+	}
+	c.writeSamples("last")
+	c.writeLaterSamples("last")
 	for i := range 8 {
 		if _, err := kv.Put(c.t.Context(), fmt.Append(nil, samplePrefix, "short-lived/", i), nil, client.TTL(30*time.Second)); err != nil {
 			c.t.Fatal(err)
