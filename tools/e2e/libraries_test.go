@@ -41,7 +41,9 @@ func TestEndToEndRedisLibrariesRunUnchanged(t *testing.T) {
 		main := filepath.Join(dir, "node", "main.js")
 		installLibraries(t, filepath.Dir(main), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
 		t.Run("ioredis", func(t *testing.T) { check(t, "lock limiter pubsub", "node", main, "ioredis") })
-		t.Run("node-redis", func(t *testing.T) { check(t, "limiter sessions cache tracking pubsub sharded", "node", main, "node-redis") })
+		t.Run("node-redis", func(t *testing.T) {
+			check(t, "limiter sessions cache tracking pubsub sharded", "node", main, "node-redis")
+		})
 	})
 	t.Run("go-redis", func(t *testing.T) {
 		program := filepath.Join(dir, "program")
