@@ -88,12 +88,14 @@ func (w *worker) servePage(r *Request) {
 	case !history.Recording:
 		w.holdPage(r)
 		w.setRecording(h, true)
-	case !r.page.confirmed && (after == nil || after.Version > history.Version):
+	case !r.page.confirmed && (after == nil || after.Version > history.Version || after.Generation > h.row.Generation):
 		r.read.Lapsed = true // without a lease, which would have to be checked again
 		h.raft.Read(&r.read)
 		w.touch(h)
 	case after == nil:
 		r.respondAt(history.Version)
+	case after.Generation > h.row.Generation: // the read round has shown that no later one serves
+		r.refuseGone("has not reached the generation of the watch's position, so the token is not of this history")
 	case after.Version > history.Version:
 		r.refuseGone("has not reached the watch's position, so it has been rolled back")
 	case after.Version < history.Floor:
@@ -122,9 +124,6 @@ func (w *worker) checkPage(r *Request) *kvpb.ErrorDetail {
 	case r.late():
 		return refused(kvpb.Reason_REASON_DEADLINE, h.shard, "the deadline passed before shard %v could record its changes", h.shard)
 	case after == nil:
-	case after.Generation > h.row.Generation:
-		return refused(kvpb.Reason_REASON_NOT_LEADER, h.shard,
-			"the position is of generation %d of shard %v, and store %v is in generation %d", after.Generation, h.shard, w.store.config.Store, h.row.Generation)
 	case after.Generation < lossy:
 		return r.gone("was recovered and may have lost changes that the watch has seen")
 	}

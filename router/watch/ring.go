@@ -15,9 +15,10 @@ type page struct {
 const pageOverhead = 96
 
 // continues reports whether the page has the next changes after a position. A store has accepted
-// the page's own generation, and so would accept every later one.
+// the generation at which the page begins, and so would accept every later one up to its own.
 func (p *page) continues(at position) bool {
-	return p.after.version <= at.version && at.version < p.reached.version && p.after.generation <= at.generation
+	return p.after.version <= at.version && at.version < p.reached.version &&
+		p.after.generation <= at.generation && at.generation <= p.reached.generation
 }
 
 // ring keeps the pages of one cursor for the watches that are behind it (F14).
