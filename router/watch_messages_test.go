@@ -112,3 +112,34 @@ func TestWatchesOfALargeKeyDoNotHoldItsStateWhileTheyWaitForMemory(t *testing.T)
 		t.Errorf("%v watches are left", n)
 	}
 }
+
+func TestTheFirstMessageOfAResumedWatchHasAToken(t *testing.T) {
+	h := open(t, 1, router.Config{})
+	earlier := h.watch(t, &kvpb.WatchRequest{})
+	token := earlier.token
+	changes := h.putMany(t, "k", 2, strings.Repeat("v", 100_000)) // a message each
+	earlier.want(changes...)
+	w := h.beginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: token})
+	if m, err := w.receive(); len(m.GetResumeToken()) == 0 {
+		t.Fatalf("the first message has %d changes and no token: %v", len(m.GetChanges()), err)
+	}
+	w.want(changes...)
+}
+
+func TestAWatchCountsAgainstTheQuota(t *testing.T) {
+	two := openTwo(t, router.Config{})
+	request := &kvpb.WatchRequest{Prefix: []byte("bob")}
+	w := two.a.beginWatch(two.as("bob"), t, request)
+	w.awaitToken()
+	large := strings.Repeat("v", 500_000) // the quota of bob for more than a minute
+	if _, err := two.b.kv.Put(two.as("admin"), &kvpb.PutRequest{Key: []byte("bob"), Value: []byte(large)}); err != nil {
+		t.Fatal(err)
+	}
+	w.want("bob=" + large)
+	waittest.Until(t, "a further watch is refused", func() bool {
+		further := two.a.beginWatch(two.as("bob"), t, request)
+		defer further.cancel()
+		_, err := further.receive()
+		return strings.Contains(kvpb.DetailOf(err).GetMessage(), "over its quota")
+	})
+}

@@ -69,7 +69,7 @@ func (x *index) match(found []*watch, key []byte) []*watch {
 	found = append(found, x.keys[string(key)]...)
 	for rest := x.lengths; len(rest) > 0 && rest[0] <= len(key); {
 		for _, w := range x.prefixes[string(key[:rest[0]])] {
-			if w.selection.holds(key) {
+			if w.selection.whole || w.selection.holds(key) {
 				found = append(found, w)
 			}
 		}

@@ -14,10 +14,10 @@ import (
 // selection is the keys of a watch.
 type selection struct {
 	span guard.Span
-	// prefix begins all its keys. If exact, it is the only one.
-	prefix []byte
-	exact  bool
-	hashes partition.Range
+	// prefix begins all its keys. If exact, it is the only one. If whole, all that begin so are selected.
+	prefix       []byte
+	exact, whole bool
+	hashes       partition.Range
 }
 
 func selectionOf(r *kvpb.WatchRequest) (selection, *kvpb.ErrorDetail) {
@@ -43,6 +43,7 @@ func selectionOf(r *kvpb.WatchRequest) (selection, *kvpb.ErrorDetail) {
 		s.span = guard.Span{Start: r.Start, End: r.End}
 		s.prefix = commonPrefix(r.Start, r.End)
 	}
+	s.whole = bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
 	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all its keys have one hash
 		hash := partition.Of(s.prefix)
 		s.hashes = partition.Range{First: hash, Last: hash}

@@ -43,8 +43,8 @@ func partsAt(marks []mark, verified bool) []*part {
 // maxVerifyTime is how long an unavailable shard holds up the first message of a resumed watch.
 const maxVerifyTime = time.Second
 
-// resume waits until the stores have accepted the positions of a token. One that is too old then
-// fails before the first message, while an HTTP status can still say so.
+// resume takes the positions of a token, and sends it back as the first message. The changes after
+// it may fill several messages, of which only the last has a token.
 func (w *watch) resume(token []byte) error {
 	marks, d := parseToken(token, w.cluster, &w.selection)
 	if d != nil {
@@ -53,6 +53,15 @@ func (w *watch) resume(token []byte) error {
 	if d := w.bind(func([]*part) []*part { return partsAt(marks, false) }); d != nil {
 		return kvpb.Error(d)
 	}
+	if err := w.verify(); err != nil {
+		return err
+	}
+	return w.sendEvents(nil, token)
+}
+
+// verify waits until the stores have accepted the positions. A token that is too old then fails
+// before the first message, while an HTTP status can still say so.
+func (w *watch) verify() error {
 	late := time.After(maxVerifyTime)
 	for {
 		if _, d := w.catchUp(0); d != nil {
@@ -171,7 +180,7 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	s, c := &w.selection, &w.hub.config
 	if !s.exact {
 		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly}
-		if len(s.prefix) > 0 && slices.Equal(s.span.Start, s.prefix) && slices.Equal(s.span.End, kvpb.PrefixEnd(s.prefix)) {
+		if len(s.prefix) > 0 && s.whole {
 			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly} // with a whole tag it asks one shard
 		}
 		return c.Scan(w.ctx, scan, send)

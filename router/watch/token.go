@@ -3,6 +3,7 @@ package watch
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -48,8 +49,8 @@ type mark struct {
 	position
 }
 
-func beginToken(cluster ident.ClusterID, selected uint32, marks int) []byte {
-	b := append(make([]byte, 0, tokenHeadBytes+marks*tokenPartBytes+checksumBytes), tokenFormat)
+func beginToken(buffer []byte, cluster ident.ClusterID, selected uint32, marks int) []byte {
+	b := append(slices.Grow(buffer[:0], tokenHeadBytes+marks*tokenPartBytes+checksumBytes), tokenFormat)
 	b = binary.BigEndian.AppendUint64(b, uint64(cluster))
 	return binary.BigEndian.AppendUint32(b, selected)
 }

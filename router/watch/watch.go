@@ -20,7 +20,7 @@ type Sink struct {
 	// Copies is how many copies of the values Send makes. They are charged too.
 	Copies int
 	// Send may block, which makes only its own watch fall behind. It must release the charged bytes
-	// of Budget. It must not modify the message, or keep it; the changes in it may be kept.
+	// of Budget. It must not modify the message, or keep it or its token; its changes may be kept.
 	Send func(m *kvpb.WatchResponse, charged int) error
 }
 
@@ -56,14 +56,20 @@ type watch struct {
 	message  kvpb.WatchResponse
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
+	tokenBuffer             []byte
 	lastToken               time.Time
 	tokenTimer              *time.Timer // runs while changes were sent after the last token
 	tokenTimerRuns          bool
 }
 
-// tokenEvery bounds how often a watch of many shards sends a token with its changes, and how long
-// after a change the next token comes. A token has 16 bytes for each shard.
-const tokenEvery = time.Second
+const (
+	// tokenWithin bounds how long after a change the next token comes.
+	tokenWithin = time.Second
+	// tokenEvery bounds how often a watch of many shards sends a token with its changes. A token has
+	// 16 bytes for each shard. It is below tokenWithin, so that steady changes carry all tokens, and
+	// none needs a message of its own.
+	tokenEvery = 750 * time.Millisecond
+)
 
 // Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
 // carry a guard.Caller. After a message with a token, no later write is missed.
@@ -179,13 +185,14 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
 
-// token needs mu.
+// token overwrites the previous one. It needs mu.
 func (w *watch) token() []byte {
-	b := beginToken(w.cluster, w.checksum, len(w.parts))
+	b := beginToken(w.tokenBuffer, w.cluster, w.checksum, len(w.parts))
 	for _, p := range w.parts {
 		b = appendMark(b, mark{p.hashes, p.reached()})
 	}
-	return endToken(b)
+	w.tokenBuffer = endToken(b)
+	return w.tokenBuffer
 }
 
 // scheduleToken makes sure that a token follows the changes just sent, unless they had one.
@@ -197,9 +204,9 @@ func (w *watch) scheduleToken(hadToken bool, now time.Time) {
 			w.tokenTimer.Stop()
 		}
 	case w.tokenTimer == nil:
-		w.tokenTimer = time.AfterFunc(tokenEvery, w.requestToken)
+		w.tokenTimer = time.AfterFunc(tokenWithin, w.requestToken)
 	case !w.tokenTimerRuns:
-		w.tokenTimer.Reset(tokenEvery)
+		w.tokenTimer.Reset(tokenWithin)
 	}
 	w.tokenTimerRuns = !hadToken
 }
