@@ -46,6 +46,7 @@ export async function login(user: string, secret: string) {
 export async function logout() {
   await send("session", { method: "DELETE", signal: AbortSignal.timeout(timeoutMs) }).catch(() => {});
   setToken(null); // an unreachable router ends the session when it has been idle
+  location.reload(); // or the pages would keep their last data while the router does not respond
 }
 
 /** Longer than the router waits for a store by default, so that its error arrives. */

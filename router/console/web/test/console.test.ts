@@ -361,7 +361,12 @@ describe("the console", () => {
     await button(page, "Transfer leader").click();
     await confirm(page);
     assert.match(cluster.log(), /audit.*admin.* via .*ChangeShard/);
+    const store = page.getByText("Store 1", { exact: true }).first();
+    await store.waitFor();
+    await page.route("**/console/api/**", (route) => route.abort());
     await button(page, "Log out").click();
+    await store.waitFor({ state: "detached" });
+    await page.unroute("**/console/api/**");
     await heading(page, "Log in to Miruvor").waitFor();
     assert.deepEqual(
       urls.filter((url) => url.includes("password")),
