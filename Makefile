@@ -194,7 +194,7 @@ e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
 	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
 
-scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps, a store is slow.
+scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
 
 memory-limit: MEMORY_TIME ?= 10m
