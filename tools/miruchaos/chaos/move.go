@@ -17,6 +17,11 @@ func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) == 1 {
 		return "moved nothing, because there is one store", nil
 	}
+	// A store that earlier faults have restarted often gets no replica for a minute. A new
+	// placement driver does not know of them.
+	if err := errors.Join(c.pd.kill(), c.pd.start()); err != nil {
+		return "", err
+	}
 	pd, err := c.placement()
 	if err != nil {
 		return "", err
