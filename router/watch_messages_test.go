@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,13 +22,15 @@ import (
 func TestTheFirstTokenPrecedesAllChanges(t *testing.T) {
 	h := open(t, 1, router.Config{})
 	earlier := h.watch(t, &kvpb.WatchRequest{})
+	earlier.want(h.putMany(t, "first", 1, "v")...) // the shared cursor has its position
 	asked, written := make(chan struct{}), make(chan struct{})
+	noteAsked := sync.OnceFunc(func() { close(asked) }) // the router may ask again
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if page := r.GetFeedPage(); page == nil || page.After != nil {
 			return nil, false
 		}
 		now := apply()
-		close(asked)
+		noteAsked()
 		<-written
 		return now, true
 	})
