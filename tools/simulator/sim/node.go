@@ -62,6 +62,10 @@ type node struct {
 	stream          *stream       // to one of them; nil: none
 	// powerLosses lists the machine's power failures.
 	powerLosses []powerLoss
+
+	// rowsInDoubt says that a commit changed the catalogue and failed to sync. A power failure may
+	// undo it, so spaces is unreliable until the next start has loaded it again.
+	rowsInDoubt bool
 }
 
 // crashSignal is the panic with which a process ends in the middle of an event.

@@ -64,9 +64,13 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 			t.node.world.checker.committed(t.node, &h.touched[i])
 		}
 		for _, row := range h.rows {
-			if row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || row.Shard.Parent != 0 && row.Space != 0 {
+			hasData := row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || row.Shard.Parent != 0 && row.Space != 0
+			if hasData && !t.node.rowsInDoubt {
 				t.node.checkInstalled(row)
 			}
+		}
+		if err != nil && len(h.rows) > 0 {
+			t.node.rowsInDoubt = true
 		}
 		if sync {
 			t.node.synced()
@@ -138,6 +142,7 @@ func (n *node) load(s engine.Space) (fsm.State, fsm.Configuration, error) {
 // loadProgress reads the applied state of all spaces after a start.
 func (n *node) loadProgress() {
 	clear(n.spaces)
+	n.rowsInDoubt = false
 	for _, s := range n.engine.Spaces() {
 		if s == engine.Local {
 			continue
