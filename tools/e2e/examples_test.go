@@ -1,11 +1,15 @@
 package e2e
 
 import (
+	"bufio"
+	"context"
 	"net"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // example is a command in a page of the docs, and the output printed below it.
@@ -50,19 +54,55 @@ func (e example) check(t *testing.T, output string) {
 	}
 }
 
+// firstLines runs a command that does not end by itself, until it has printed
+// as many lines as the page shows.
+func (e example) firstLines(t *testing.T) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+e.command)
+	defer func() {
+		cancel()
+		_ = cmd.Wait() // reports that the command was killed
+	}()
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var printed strings.Builder
+	lines := bufio.NewScanner(out)
+	for range strings.Lines(strings.TrimSpace(e.output)) {
+		if lines.Scan() {
+			printed.WriteString(lines.Text() + "\n")
+		}
+	}
+	return printed.String()
+}
+
 // The commands run as printed, on an empty cluster. Only the address is replaced.
 func TestEndToEndProtocolExamples(t *testing.T) {
 	c := startCluster(t, 3, 8)
 	t.Run("http.md", func(t *testing.T) {
 		tool(t, "curl")
-		all := examples(t, "reference/http.md", "$ ")
+		var ending, endless []example
 		var script strings.Builder
-		for _, e := range all {
-			script.WriteString(strings.ReplaceAll(e.command, "localhost:7402", c.router.http) + "printf '\\0'\n")
+		for _, e := range examples(t, "reference/http.md", "$ ") {
+			e.command = strings.ReplaceAll(e.command, "localhost:7402", c.router.http)
+			if strings.HasPrefix(e.command, "curl -N ") {
+				endless = append(endless, e)
+				continue
+			}
+			ending = append(ending, e)
+			script.WriteString(e.command + "printf '\\0'\n")
 		}
 		outputs := strings.Split(runTool(t, "", "sh", "-ec", script.String()), "\x00")
-		for i, e := range all {
+		for i, e := range ending {
 			e.check(t, outputs[i])
+		}
+		for _, e := range endless {
+			e.check(t, e.firstLines(t))
 		}
 	})
 	t.Run("redis.md", func(t *testing.T) {

@@ -51,6 +51,7 @@ func runTool(t *testing.T, input, name string, args ...string) string {
 	cmd := exec.CommandContext(ctx, name, args...)
 	var errOut bytes.Buffer
 	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &errOut
+	cmd.WaitDelay = time.Second // a child of the killed program may hold its output open
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s%s", name, args, err, out, errOut.Bytes())
