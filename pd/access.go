@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -34,6 +35,18 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 		return nil, err
 	}
 	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record())}, nil
+}
+
+// ExportAccess implements pdpb.AccessServer.
+func (a *accessService) ExportAccess(ctx context.Context, _ *pdpb.ExportAccessRequest) (*pdpb.ExportAccessResponse, error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	policy := proto.CloneOf(t.policy.Load().Record())
+	policy.Revision, policy.Nonces = 0, nil
+	a.service.server.record(principalOf(ctx), "the hashes of "+plural.Of(len(policy.Users), "user"), nil)
+	return &pdpb.ExportAccessResponse{Policy: policy}, nil
 }
 
 // WhoAmI implements pdpb.AccessServer.

@@ -80,6 +80,10 @@ func TestConcurrentChangesReachRoutersAndTheNextLeader(t *testing.T) {
 	if err != nil || len(stored.Users) != 9 || stored.Users[0].Passwords[0].Hash != nil {
 		t.Errorf("the next leader shows %v, %v", stored, err)
 	}
+	exported, err := admin.ExportAccess(slowCall(t))
+	if err != nil || len(exported.Users) != 9 || access.Validate(exported) != nil || exported.Nonces != nil {
+		t.Errorf("the next leader exports %v, %v", exported, err)
+	}
 }
 
 // silentWatcher reports no change.

@@ -34,6 +34,15 @@ func (c *Client) GetAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	return resp.GetPolicy(), err
 }
 
+// ExportAccess returns the access policy with salts and hashes.
+func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
+	resp, err := callAccess(ctx, c, "export users", pdpb.AccessClient.ExportAccess, &pdpb.ExportAccessRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		err = refusal{status.Error(codes.Unimplemented, "the placement driver runs a release that cannot export the hashes of users: upgrade it")}
+	}
+	return resp.GetPolicy(), err
+}
+
 // maxEdits bounds the attempts of EditAccess. Each conflict means that another edit succeeded.
 const maxEdits = 64
 

@@ -584,6 +584,87 @@ func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
 	return nil
 }
 
+type ExportAccessRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportAccessRequest) Reset() {
+	*x = ExportAccessRequest{}
+	mi := &file_pdpb_access_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportAccessRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportAccessRequest) ProtoMessage() {}
+
+func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportAccessRequest.ProtoReflect.Descriptor instead.
+func (*ExportAccessRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
+}
+
+type ExportAccessResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without revision and nonces.
+	Policy        *AccessPolicy `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportAccessResponse) Reset() {
+	*x = ExportAccessResponse{}
+	mi := &file_pdpb_access_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportAccessResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportAccessResponse) ProtoMessage() {}
+
+func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportAccessResponse.ProtoReflect.Descriptor instead.
+func (*ExportAccessResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ExportAccessResponse) GetPolicy() *AccessPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 type SetAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// With the revision that was read.
@@ -596,7 +677,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +689,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +702,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetAccessRequest) GetPolicy() *AccessPolicy {
@@ -650,7 +731,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +743,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +756,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetAccessResponse) GetConflict() bool {
@@ -710,7 +791,7 @@ type UnconfirmedRouter struct {
 
 func (x *UnconfirmedRouter) Reset() {
 	*x = UnconfirmedRouter{}
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +803,7 @@ func (x *UnconfirmedRouter) String() string {
 func (*UnconfirmedRouter) ProtoMessage() {}
 
 func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +816,7 @@ func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedRouter.ProtoReflect.Descriptor instead.
 func (*UnconfirmedRouter) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UnconfirmedRouter) GetAddr() string {
@@ -760,7 +841,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +853,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +866,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
 }
 
 type WhoAmIResponse struct {
@@ -799,7 +880,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +892,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +905,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WhoAmIResponse) GetEnabled() bool {
@@ -850,7 +931,7 @@ type SetPasswordRequest struct {
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +943,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +956,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetPasswordRequest) GetPassword() *Secret {
@@ -894,7 +975,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +987,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1000,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetPasswordResponse) GetUnconfirmed() []*UnconfirmedRouter {
@@ -976,6 +1057,9 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x04keys\x18\x03 \x01(\x04R\x04keys\"\x12\n" +
 	"\x10GetAccessRequest\"H\n" +
 	"\x11GetAccessResponse\x123\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\x15\n" +
+	"\x13ExportAccessRequest\"K\n" +
+	"\x14ExportAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"]\n" +
 	"\x10SetAccessRequest\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x12\x14\n" +
@@ -994,9 +1078,10 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x12SetPasswordRequest\x121\n" +
 	"\bpassword\x18\x01 \x01(\v2\x15.miruvor.pd.v1.SecretR\bpassword\"Y\n" +
 	"\x13SetPasswordResponse\x12B\n" +
-	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed2\xc5\x02\n" +
+	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed2\x9e\x03\n" +
 	"\x06Access\x12N\n" +
-	"\tGetAccess\x12\x1f.miruvor.pd.v1.GetAccessRequest\x1a .miruvor.pd.v1.GetAccessResponse\x12N\n" +
+	"\tGetAccess\x12\x1f.miruvor.pd.v1.GetAccessRequest\x1a .miruvor.pd.v1.GetAccessResponse\x12W\n" +
+	"\fExportAccess\x12\".miruvor.pd.v1.ExportAccessRequest\x1a#.miruvor.pd.v1.ExportAccessResponse\x12N\n" +
 	"\tSetAccess\x12\x1f.miruvor.pd.v1.SetAccessRequest\x1a .miruvor.pd.v1.SetAccessResponse\x12E\n" +
 	"\x06WhoAmI\x12\x1c.miruvor.pd.v1.WhoAmIRequest\x1a\x1d.miruvor.pd.v1.WhoAmIResponse\x12T\n" +
 	"\vSetPassword\x12!.miruvor.pd.v1.SetPasswordRequest\x1a\".miruvor.pd.v1.SetPasswordResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
@@ -1013,23 +1098,25 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 	return file_pdpb_access_proto_rawDescData
 }
 
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_pdpb_access_proto_goTypes = []any{
-	(*AccessPolicy)(nil),        // 0: miruvor.pd.v1.AccessPolicy
-	(*User)(nil),                // 1: miruvor.pd.v1.User
-	(*Secret)(nil),              // 2: miruvor.pd.v1.Secret
-	(*AccessRole)(nil),          // 3: miruvor.pd.v1.AccessRole
-	(*Grant)(nil),               // 4: miruvor.pd.v1.Grant
-	(*Quota)(nil),               // 5: miruvor.pd.v1.Quota
-	(*GetAccessRequest)(nil),    // 6: miruvor.pd.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),   // 7: miruvor.pd.v1.GetAccessResponse
-	(*SetAccessRequest)(nil),    // 8: miruvor.pd.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),   // 9: miruvor.pd.v1.SetAccessResponse
-	(*UnconfirmedRouter)(nil),   // 10: miruvor.pd.v1.UnconfirmedRouter
-	(*WhoAmIRequest)(nil),       // 11: miruvor.pd.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),      // 12: miruvor.pd.v1.WhoAmIResponse
-	(*SetPasswordRequest)(nil),  // 13: miruvor.pd.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil), // 14: miruvor.pd.v1.SetPasswordResponse
+	(*AccessPolicy)(nil),         // 0: miruvor.pd.v1.AccessPolicy
+	(*User)(nil),                 // 1: miruvor.pd.v1.User
+	(*Secret)(nil),               // 2: miruvor.pd.v1.Secret
+	(*AccessRole)(nil),           // 3: miruvor.pd.v1.AccessRole
+	(*Grant)(nil),                // 4: miruvor.pd.v1.Grant
+	(*Quota)(nil),                // 5: miruvor.pd.v1.Quota
+	(*GetAccessRequest)(nil),     // 6: miruvor.pd.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),    // 7: miruvor.pd.v1.GetAccessResponse
+	(*ExportAccessRequest)(nil),  // 8: miruvor.pd.v1.ExportAccessRequest
+	(*ExportAccessResponse)(nil), // 9: miruvor.pd.v1.ExportAccessResponse
+	(*SetAccessRequest)(nil),     // 10: miruvor.pd.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),    // 11: miruvor.pd.v1.SetAccessResponse
+	(*UnconfirmedRouter)(nil),    // 12: miruvor.pd.v1.UnconfirmedRouter
+	(*WhoAmIRequest)(nil),        // 13: miruvor.pd.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),       // 14: miruvor.pd.v1.WhoAmIResponse
+	(*SetPasswordRequest)(nil),   // 15: miruvor.pd.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),  // 16: miruvor.pd.v1.SetPasswordResponse
 }
 var file_pdpb_access_proto_depIdxs = []int32{
 	1,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
@@ -1041,24 +1128,27 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	5,  // 6: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
 	4,  // 7: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
 	0,  // 8: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	0,  // 9: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	10, // 10: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	1,  // 11: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	2,  // 12: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	10, // 13: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	6,  // 14: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	8,  // 15: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	11, // 16: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	13, // 17: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	7,  // 18: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	9,  // 19: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	12, // 20: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	14, // 21: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	0,  // 9: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	0,  // 10: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	12, // 11: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	1,  // 12: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	2,  // 13: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	12, // 14: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	6,  // 15: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	8,  // 16: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	10, // 17: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	13, // 18: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	15, // 19: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	7,  // 20: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	9,  // 21: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	11, // 22: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	14, // 23: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	16, // 24: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -1072,7 +1162,7 @@ func file_pdpb_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

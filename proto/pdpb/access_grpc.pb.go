@@ -21,10 +21,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Access_GetAccess_FullMethodName   = "/miruvor.pd.v1.Access/GetAccess"
-	Access_SetAccess_FullMethodName   = "/miruvor.pd.v1.Access/SetAccess"
-	Access_WhoAmI_FullMethodName      = "/miruvor.pd.v1.Access/WhoAmI"
-	Access_SetPassword_FullMethodName = "/miruvor.pd.v1.Access/SetPassword"
+	Access_GetAccess_FullMethodName    = "/miruvor.pd.v1.Access/GetAccess"
+	Access_ExportAccess_FullMethodName = "/miruvor.pd.v1.Access/ExportAccess"
+	Access_SetAccess_FullMethodName    = "/miruvor.pd.v1.Access/SetAccess"
+	Access_WhoAmI_FullMethodName       = "/miruvor.pd.v1.Access/WhoAmI"
+	Access_SetPassword_FullMethodName  = "/miruvor.pd.v1.Access/SetPassword"
 )
 
 // AccessClient is the client API for Access service.
@@ -36,6 +37,8 @@ const (
 type AccessClient interface {
 	// Returns the policy without salts and hashes.
 	GetAccess(ctx context.Context, in *GetAccessRequest, opts ...grpc.CallOption) (*GetAccessResponse, error)
+	// Returns the policy with salts and hashes, for a backup. The audit log records the call.
+	ExportAccess(ctx context.Context, in *ExportAccessRequest, opts ...grpc.CallOption) (*ExportAccessResponse, error)
 	// Replaces the policy, unless it has changed since it was read.
 	SetAccess(ctx context.Context, in *SetAccessRequest, opts ...grpc.CallOption) (*SetAccessResponse, error)
 	// Describes the caller.
@@ -56,6 +59,16 @@ func (c *accessClient) GetAccess(ctx context.Context, in *GetAccessRequest, opts
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetAccessResponse)
 	err := c.cc.Invoke(ctx, Access_GetAccess_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessClient) ExportAccess(ctx context.Context, in *ExportAccessRequest, opts ...grpc.CallOption) (*ExportAccessResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportAccessResponse)
+	err := c.cc.Invoke(ctx, Access_ExportAccess_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +114,8 @@ func (c *accessClient) SetPassword(ctx context.Context, in *SetPasswordRequest, 
 type AccessServer interface {
 	// Returns the policy without salts and hashes.
 	GetAccess(context.Context, *GetAccessRequest) (*GetAccessResponse, error)
+	// Returns the policy with salts and hashes, for a backup. The audit log records the call.
+	ExportAccess(context.Context, *ExportAccessRequest) (*ExportAccessResponse, error)
 	// Replaces the policy, unless it has changed since it was read.
 	SetAccess(context.Context, *SetAccessRequest) (*SetAccessResponse, error)
 	// Describes the caller.
@@ -119,6 +134,9 @@ type UnimplementedAccessServer struct{}
 
 func (UnimplementedAccessServer) GetAccess(context.Context, *GetAccessRequest) (*GetAccessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetAccess not implemented")
+}
+func (UnimplementedAccessServer) ExportAccess(context.Context, *ExportAccessRequest) (*ExportAccessResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportAccess not implemented")
 }
 func (UnimplementedAccessServer) SetAccess(context.Context, *SetAccessRequest) (*SetAccessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetAccess not implemented")
@@ -164,6 +182,24 @@ func _Access_GetAccess_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AccessServer).GetAccess(ctx, req.(*GetAccessRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Access_ExportAccess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportAccessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ExportAccess(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ExportAccess_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ExportAccess(ctx, req.(*ExportAccessRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -232,6 +268,10 @@ var Access_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetAccess",
 			Handler:    _Access_GetAccess_Handler,
+		},
+		{
+			MethodName: "ExportAccess",
+			Handler:    _Access_ExportAccess_Handler,
 		},
 		{
 			MethodName: "SetAccess",
