@@ -27,7 +27,8 @@ var layers = [][]string{
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
-	"shard/effect":     {"shard/command", "shard/keys"},
+	"shard/command":    {"shard/partition"},
+	"shard/effect":     {"shard/partition", "shard/command", "shard/keys"},
 	"shard/engine/mem": {"shard/engine"},
 	"shard/fsmtest":    {"shard/write", "shard/request"},
 	"shard/keys":       {"shard/partition"},

@@ -2,13 +2,18 @@ package archtest
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 )
 
 func TestEveryRuleCitedInACommentIsDocumented(t *testing.T) {
 	var pages []byte
-	for _, name := range []string{"recovery", "split", "levels", "transaction-rules", "split-routing", "placement", "watch"} {
-		page, err := os.ReadFile("../../docs/internals/" + name + ".md")
+	names, err := filepath.Glob("../../docs/internals/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		page, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +42,7 @@ func TestHeadingsAndListItemsDefineRuleNumbers(t *testing.T) {
 
 func TestPlantedDanglingReferenceIsFound(t *testing.T) {
 	rule := References(map[string]bool{"R1": true, "P-4": true})
-	for comment, want := range map[string]int{"R1 and P-4": 0, "R2": 1, "S4": 1, "P-9 and R29a": 2} {
+	for comment, want := range map[string]int{"R1 and P-4": 0, "R2": 1, "S4": 1, "X3 and B2": 2, "P-9 and R29a": 2} {
 		found := rule(plant(t, "pd/a_test.go", "package pd\n\n// F holds to "+comment+".\nfunc F() {}"))
 		if len(found) != want {
 			t.Errorf("%s: %v", comment, found)

@@ -18,15 +18,17 @@ const (
 	// Replicated makes the level part of a shard's state. A shard that is
 	// created at this level derives its versions from the time of its creation.
 	Replicated Level = 2
-	// Transactions adds the Txn command, and users and roles.
-	Transactions Level = 3
+	// Txn adds transactions on keys of one hash, and users and roles.
+	Txn Level = 3
 	// Split adds the commands that split a shard.
 	Split Level = 4
 	// Watch adds the history of changes that watches read.
 	Watch Level = 5
+	// Transactions adds transactions over any keys and shards.
+	Transactions Level = 6
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Watch
+	Newest = Transactions
 )
 
 // Of reads a level from a message or a record. A process that reports none

@@ -12,7 +12,7 @@ import (
 
 // AccessLevel is the feature level from which the access policy is stored. Drivers that would
 // ignore the policy do not campaign at this level (L8).
-const AccessLevel = level.Transactions
+const AccessLevel = level.Txn
 
 // maxAccessBytes keeps the record below etcd's limit of 1.5 MiB.
 const maxAccessBytes = 1 << 20

@@ -1918,9 +1918,12 @@ func (x *ExpireResponse) GetPrevious() *Record {
 type BatchGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 1,024 keys.
-	Keys          [][]byte `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	Stale         *Stale   `protobuf:"bytes,2,opt,name=stale,proto3" json:"stale,omitempty"`
-	OmitValues    bool     `protobuf:"varint,3,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	Keys       [][]byte `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	Stale      *Stale   `protobuf:"bytes,2,opt,name=stale,proto3" json:"stale,omitempty"`
+	OmitValues bool     `protobuf:"varint,3,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	// Read all keys at one moment, so that no transaction is seen in part. Not together with stale.
+	// Needs feature level 6.
+	OneMoment     bool `protobuf:"varint,4,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1976,9 +1979,18 @@ func (x *BatchGetRequest) GetOmitValues() bool {
 	return false
 }
 
+func (x *BatchGetRequest) GetOneMoment() bool {
+	if x != nil {
+		return x.OneMoment
+	}
+	return false
+}
+
 type BatchGetResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*BatchGetAnswer      `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Answers []*BatchGetAnswer      `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// Confirms one_moment, which a router of release 0.2 or older ignores.
+	OneMoment     bool `protobuf:"varint,2,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2018,6 +2030,13 @@ func (x *BatchGetResponse) GetAnswers() []*BatchGetAnswer {
 		return x.Answers
 	}
 	return nil
+}
+
+func (x *BatchGetResponse) GetOneMoment() bool {
+	if x != nil {
+		return x.OneMoment
+	}
+	return false
 }
 
 type BatchGetAnswer struct {
@@ -2676,7 +2695,7 @@ type BatchWriteRequest struct {
 	// At most 1,024 writes and 8 MiB. Writes to one shard are applied in this order, and each sees
 	// the earlier ones.
 	Writes []*Write `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
-	// All or nothing, conditions included: all keys must lie in one shard.
+	// All or nothing, conditions included. Below feature level 6 all keys must lie in one shard.
 	Atomic        bool `protobuf:"varint,2,opt,name=atomic,proto3" json:"atomic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2920,9 +2939,10 @@ func (*TxnOp_Get) isTxnOp_Is() {}
 
 func (*TxnOp_Write) isTxnOp_Is() {}
 
-// TxnRequest runs then_ops if all comparisons hold, and else_ops otherwise. All keys must be equal
-// or have the same {tag}. It holds 1 to 1,024 comparisons and operations, and at most 8 MiB. If it
-// would return more than 8 MiB of values, it fails with TOO_LARGE and has no effect.
+// TxnRequest runs then_ops if all comparisons hold, and else_ops otherwise. It holds 1 to 1,024
+// comparisons and operations, and at most 8 MiB. If it would return more than 8 MiB of values, it
+// fails with TOO_LARGE and has no effect. Below feature level 6 all keys must be equal or have the
+// same {tag}.
 type TxnRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Compare []*Compare             `protobuf:"bytes,1,rep,name=compare,proto3" json:"compare,omitempty"`
@@ -3165,6 +3185,1600 @@ func (x *TxnResponse) GetFailedOp() uint32 {
 	return 0
 }
 
+// LargeTxnRequest is a transaction on any keys of one shard. It holds at most 16,384 keys, 65,536
+// comparisons and operations, and 8 MiB.
+type LargeTxnRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Txn   *TxnRequest            `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
+	// Answer only the gets, so that the outcome of many writes fits the session.
+	Quiet         bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LargeTxnRequest) Reset() {
+	*x = LargeTxnRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LargeTxnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LargeTxnRequest) ProtoMessage() {}
+
+func (x *LargeTxnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LargeTxnRequest.ProtoReflect.Descriptor instead.
+func (*LargeTxnRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *LargeTxnRequest) GetTxn() *TxnRequest {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *LargeTxnRequest) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
+type LargeTxnResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Txn   *TxnResponse           `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
+	// Unless succeeded: the hash of the key of a comparison that failed.
+	FailedHash    uint32 `protobuf:"fixed32,2,opt,name=failed_hash,json=failedHash,proto3" json:"failed_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LargeTxnResponse) Reset() {
+	*x = LargeTxnResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LargeTxnResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LargeTxnResponse) ProtoMessage() {}
+
+func (x *LargeTxnResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LargeTxnResponse.ProtoReflect.Descriptor instead.
+func (*LargeTxnResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *LargeTxnResponse) GetTxn() *TxnResponse {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *LargeTxnResponse) GetFailedHash() uint32 {
+	if x != nil {
+		return x.FailedHash
+	}
+	return 0
+}
+
+// TxnAttempt identifies one attempt at a transaction over shards.
+type TxnAttempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 16 random bytes.
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The shard with this hash, the home, decides whether the attempt commits.
+	Home uint32 `protobuf:"fixed32,2,opt,name=home,proto3" json:"home,omitempty"`
+	// Since 1970. From this time of the home on, the attempt cannot commit.
+	LimitMs       uint64 `protobuf:"varint,3,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnAttempt) Reset() {
+	*x = TxnAttempt{}
+	mi := &file_kvpb_kv_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnAttempt) ProtoMessage() {}
+
+func (x *TxnAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnAttempt.ProtoReflect.Descriptor instead.
+func (*TxnAttempt) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *TxnAttempt) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *TxnAttempt) GetHome() uint32 {
+	if x != nil {
+		return x.Home
+	}
+	return 0
+}
+
+func (x *TxnAttempt) GetLimitMs() uint64 {
+	if x != nil {
+		return x.LimitMs
+	}
+	return 0
+}
+
+// TxnPart is what a transaction does in one shard. Its limits are those of LargeTxnRequest.
+type TxnPart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The comparisons and operations on the shard's keys, in their order.
+	Txn *TxnRequest `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
+	// Report only the results of gets.
+	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// The transaction is an atomic batch in then_ops: every write is tried, also after one has failed.
+	Batch         bool `protobuf:"varint,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnPart) Reset() {
+	*x = TxnPart{}
+	mi := &file_kvpb_kv_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnPart) ProtoMessage() {}
+
+func (x *TxnPart) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnPart.ProtoReflect.Descriptor instead.
+func (*TxnPart) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *TxnPart) GetTxn() *TxnRequest {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *TxnPart) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
+func (x *TxnPart) GetBatch() bool {
+	if x != nil {
+		return x.Batch
+	}
+	return false
+}
+
+// TxnResult is the result of one operation. Its meaning depends on the operation, which the router
+// knows and a stored outcome does not.
+type TxnResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Applied bool                   `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	Existed bool                   `protobuf:"varint,2,opt,name=existed,proto3" json:"existed,omitempty"`
+	// A Refusal of package shard/effect.
+	Refusal uint32 `protobuf:"varint,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// Zero for a record that is not committed yet.
+	Version  uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	ExpiryMs uint64 `protobuf:"varint,5,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	// Without the key. It also holds the value of a get.
+	Previous *Record `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`
+	Number   int64   `protobuf:"zigzag64,7,opt,name=number,proto3" json:"number,omitempty"`
+	Text     []byte  `protobuf:"bytes,8,opt,name=text,proto3" json:"text,omitempty"`
+	// For a record that expires: the shard's time, from which its TTL counts.
+	TimeMs uint64 `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// For a get that saw a write of its branch: the result if another part rolls the branch back.
+	Unchanged *TxnResult `protobuf:"bytes,10,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// Set by routers in TxnOthers: the index of the operation in the whole branch.
+	Position      uint32 `protobuf:"varint,11,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnResult) Reset() {
+	*x = TxnResult{}
+	mi := &file_kvpb_kv_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnResult) ProtoMessage() {}
+
+func (x *TxnResult) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
+func (*TxnResult) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *TxnResult) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *TxnResult) GetExisted() bool {
+	if x != nil {
+		return x.Existed
+	}
+	return false
+}
+
+func (x *TxnResult) GetRefusal() uint32 {
+	if x != nil {
+		return x.Refusal
+	}
+	return 0
+}
+
+func (x *TxnResult) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *TxnResult) GetExpiryMs() uint64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
+func (x *TxnResult) GetPrevious() *Record {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *TxnResult) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TxnResult) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *TxnResult) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *TxnResult) GetUnchanged() *TxnResult {
+	if x != nil {
+		return x.Unchanged
+	}
+	return nil
+}
+
+func (x *TxnResult) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// TxnBranch is what one branch of a part does.
+type TxnBranch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the branch is rolled back.
+	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The index of the write that causes the rollback; 2^32 - 1 if it is in another part.
+	FailedOp uint32 `protobuf:"varint,2,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
+	// The branch returns or writes too much. It is not applied, and has no results.
+	TooLarge bool `protobuf:"varint,3,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`
+	// One for each operation, or for each get if the part is quiet.
+	Results       []*TxnResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnBranch) Reset() {
+	*x = TxnBranch{}
+	mi := &file_kvpb_kv_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnBranch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnBranch) ProtoMessage() {}
+
+func (x *TxnBranch) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnBranch.ProtoReflect.Descriptor instead.
+func (*TxnBranch) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *TxnBranch) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *TxnBranch) GetFailedOp() uint32 {
+	if x != nil {
+		return x.FailedOp
+	}
+	return 0
+}
+
+func (x *TxnBranch) GetTooLarge() bool {
+	if x != nil {
+		return x.TooLarge
+	}
+	return false
+}
+
+func (x *TxnBranch) GetResults() []*TxnResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// TxnPrepareRequest locks the keys of a part and stores it. It needs a session. At a conflicting
+// lock it fails with BUSY and stores nothing.
+type TxnPrepareRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Part          *TxnPart               `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnPrepareRequest) Reset() {
+	*x = TxnPrepareRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnPrepareRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnPrepareRequest) ProtoMessage() {}
+
+func (x *TxnPrepareRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnPrepareRequest.ProtoReflect.Descriptor instead.
+func (*TxnPrepareRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *TxnPrepareRequest) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TxnPrepareRequest) GetPart() *TxnPart {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+// TxnPrepareResponse says what TxnFinish will do in either case.
+type TxnPrepareResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All comparisons of the part hold.
+	Held bool `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"`
+	// Unless held: the hash of the key of the first one that failed.
+	FailedHash uint32 `protobuf:"fixed32,2,opt,name=failed_hash,json=failedHash,proto3" json:"failed_hash,omitempty"`
+	// Absent unless held.
+	ThenBranch    *TxnBranch `protobuf:"bytes,3,opt,name=then_branch,json=thenBranch,proto3" json:"then_branch,omitempty"`
+	ElseBranch    *TxnBranch `protobuf:"bytes,4,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnPrepareResponse) Reset() {
+	*x = TxnPrepareResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnPrepareResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnPrepareResponse) ProtoMessage() {}
+
+func (x *TxnPrepareResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnPrepareResponse.ProtoReflect.Descriptor instead.
+func (*TxnPrepareResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *TxnPrepareResponse) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
+func (x *TxnPrepareResponse) GetFailedHash() uint32 {
+	if x != nil {
+		return x.FailedHash
+	}
+	return 0
+}
+
+func (x *TxnPrepareResponse) GetThenBranch() *TxnBranch {
+	if x != nil {
+		return x.ThenBranch
+	}
+	return nil
+}
+
+func (x *TxnPrepareResponse) GetElseBranch() *TxnBranch {
+	if x != nil {
+		return x.ElseBranch
+	}
+	return nil
+}
+
+// TxnOthers tells the home what one branch does in all other parts.
+type TxnOthers struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A part rolls the branch back.
+	Refused bool `protobuf:"varint,1,opt,name=refused,proto3" json:"refused,omitempty"`
+	// The size of the values that they return; above 8 MiB if a part is too large.
+	ReturnedBytes uint32 `protobuf:"varint,2,opt,name=returned_bytes,json=returnedBytes,proto3" json:"returned_bytes,omitempty"`
+	// The byte 1 and an encoded TxnBranch with their results, which the home stores for retries. Empty
+	// if it would exceed 64 KiB or nothing is written: then no outcome is stored.
+	Results       []byte `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnOthers) Reset() {
+	*x = TxnOthers{}
+	mi := &file_kvpb_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnOthers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnOthers) ProtoMessage() {}
+
+func (x *TxnOthers) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnOthers.ProtoReflect.Descriptor instead.
+func (*TxnOthers) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *TxnOthers) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *TxnOthers) GetReturnedBytes() uint32 {
+	if x != nil {
+		return x.ReturnedBytes
+	}
+	return 0
+}
+
+func (x *TxnOthers) GetResults() []byte {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// TxnDecideRequest commits or aborts an attempt whose other parts are prepared. All attempts at one
+// transaction use one sequence of a session.
+type TxnDecideRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The home's own part.
+	Part *TxnPart `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
+	// One hash of each other part.
+	Participants []uint32 `protobuf:"fixed32,3,rep,packed,name=participants,proto3" json:"participants,omitempty"`
+	// A comparison of another part failed, on a key with failed_hash.
+	OthersFailed  bool       `protobuf:"varint,4,opt,name=others_failed,json=othersFailed,proto3" json:"others_failed,omitempty"`
+	FailedHash    uint32     `protobuf:"fixed32,5,opt,name=failed_hash,json=failedHash,proto3" json:"failed_hash,omitempty"`
+	ThenOthers    *TxnOthers `protobuf:"bytes,6,opt,name=then_others,json=thenOthers,proto3" json:"then_others,omitempty"`
+	ElseOthers    *TxnOthers `protobuf:"bytes,7,opt,name=else_others,json=elseOthers,proto3" json:"else_others,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnDecideRequest) Reset() {
+	*x = TxnDecideRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnDecideRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnDecideRequest) ProtoMessage() {}
+
+func (x *TxnDecideRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnDecideRequest.ProtoReflect.Descriptor instead.
+func (*TxnDecideRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *TxnDecideRequest) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TxnDecideRequest) GetPart() *TxnPart {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *TxnDecideRequest) GetParticipants() []uint32 {
+	if x != nil {
+		return x.Participants
+	}
+	return nil
+}
+
+func (x *TxnDecideRequest) GetOthersFailed() bool {
+	if x != nil {
+		return x.OthersFailed
+	}
+	return false
+}
+
+func (x *TxnDecideRequest) GetFailedHash() uint32 {
+	if x != nil {
+		return x.FailedHash
+	}
+	return 0
+}
+
+func (x *TxnDecideRequest) GetThenOthers() *TxnOthers {
+	if x != nil {
+		return x.ThenOthers
+	}
+	return nil
+}
+
+func (x *TxnDecideRequest) GetElseOthers() *TxnOthers {
+	if x != nil {
+		return x.ElseOthers
+	}
+	return nil
+}
+
+// TxnAbortRequest asks the home for its decision. Without one, the home aborts the attempt now.
+type TxnAbortRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// That of the TxnDecide, if the sender knows it. The home only looks it up.
+	Session       *Session `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnAbortRequest) Reset() {
+	*x = TxnAbortRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnAbortRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnAbortRequest) ProtoMessage() {}
+
+func (x *TxnAbortRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnAbortRequest.ProtoReflect.Descriptor instead.
+func (*TxnAbortRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *TxnAbortRequest) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TxnAbortRequest) GetSession() *Session {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+// TxnDecision is the home's final word on an attempt.
+type TxnDecision struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// This attempt has committed. Otherwise it never will, and its parts must be dropped.
+	Committed bool `protobuf:"varint,1,opt,name=committed,proto3" json:"committed,omitempty"`
+	// If committed: the parts must run else_ops.
+	ElseBranch bool `protobuf:"varint,2,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	// Those of the TxnDecide, until the commit is forgotten.
+	Participants []uint32 `protobuf:"fixed32,3,rep,packed,name=participants,proto3" json:"participants,omitempty"`
+	// The result of the transaction, from this attempt or an earlier one of the same sequence.
+	Outcome *TxnOutcome `protobuf:"bytes,4,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The session no longer says what came of the sequence, so no further attempt may follow.
+	SessionExpired bool `protobuf:"varint,5,opt,name=session_expired,json=sessionExpired,proto3" json:"session_expired,omitempty"`
+	// The lock at the home that aborted the attempt.
+	Lock *TxnLock `protobuf:"bytes,6,opt,name=lock,proto3" json:"lock,omitempty"`
+	// The home's time, since 1970.
+	NowMs         uint64 `protobuf:"varint,7,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnDecision) Reset() {
+	*x = TxnDecision{}
+	mi := &file_kvpb_kv_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnDecision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnDecision) ProtoMessage() {}
+
+func (x *TxnDecision) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnDecision.ProtoReflect.Descriptor instead.
+func (*TxnDecision) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *TxnDecision) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
+func (x *TxnDecision) GetElseBranch() bool {
+	if x != nil {
+		return x.ElseBranch
+	}
+	return false
+}
+
+func (x *TxnDecision) GetParticipants() []uint32 {
+	if x != nil {
+		return x.Participants
+	}
+	return nil
+}
+
+func (x *TxnDecision) GetOutcome() *TxnOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *TxnDecision) GetSessionExpired() bool {
+	if x != nil {
+		return x.SessionExpired
+	}
+	return false
+}
+
+func (x *TxnDecision) GetLock() *TxnLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
+func (x *TxnDecision) GetNowMs() uint64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+// TxnOutcome is the result of a transaction as its home knows it.
+type TxnOutcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the attempt that had this outcome. Empty if the transaction ran in one shard, which has
+	// split since: then home has the results of all operations.
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The comparisons of all parts held.
+	Succeeded  bool   `protobuf:"varint,2,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	FailedHash uint32 `protobuf:"fixed32,3,opt,name=failed_hash,json=failedHash,proto3" json:"failed_hash,omitempty"`
+	// The home's part, with applied and too_large for the whole transaction.
+	Home *TxnBranch `protobuf:"bytes,4,opt,name=home,proto3" json:"home,omitempty"`
+	// In a stored outcome: TxnOthers.results of the branch.
+	Others        []byte `protobuf:"bytes,5,opt,name=others,proto3" json:"others,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnOutcome) Reset() {
+	*x = TxnOutcome{}
+	mi := &file_kvpb_kv_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnOutcome) ProtoMessage() {}
+
+func (x *TxnOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnOutcome.ProtoReflect.Descriptor instead.
+func (*TxnOutcome) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *TxnOutcome) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *TxnOutcome) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *TxnOutcome) GetFailedHash() uint32 {
+	if x != nil {
+		return x.FailedHash
+	}
+	return 0
+}
+
+func (x *TxnOutcome) GetHome() *TxnBranch {
+	if x != nil {
+		return x.Home
+	}
+	return nil
+}
+
+func (x *TxnOutcome) GetOthers() []byte {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+// TxnFinishRequest executes or drops a prepared part, and releases its locks. Without such a part
+// it does nothing.
+type TxnFinishRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// A hash of the part, by which the request is routed.
+	Hash          uint32 `protobuf:"fixed32,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Commit        bool   `protobuf:"varint,3,opt,name=commit,proto3" json:"commit,omitempty"`
+	ElseBranch    bool   `protobuf:"varint,4,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnFinishRequest) Reset() {
+	*x = TxnFinishRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnFinishRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnFinishRequest) ProtoMessage() {}
+
+func (x *TxnFinishRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnFinishRequest.ProtoReflect.Descriptor instead.
+func (*TxnFinishRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *TxnFinishRequest) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TxnFinishRequest) GetHash() uint32 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *TxnFinishRequest) GetCommit() bool {
+	if x != nil {
+		return x.Commit
+	}
+	return false
+}
+
+func (x *TxnFinishRequest) GetElseBranch() bool {
+	if x != nil {
+		return x.ElseBranch
+	}
+	return false
+}
+
+type TxnFinishResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If this request executed the part: the version of each result, and of its previous record.
+	Versions         []uint64 `protobuf:"varint,1,rep,packed,name=versions,proto3" json:"versions,omitempty"`
+	PreviousVersions []uint64 `protobuf:"varint,2,rep,packed,name=previous_versions,json=previousVersions,proto3" json:"previous_versions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TxnFinishResponse) Reset() {
+	*x = TxnFinishResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnFinishResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnFinishResponse) ProtoMessage() {}
+
+func (x *TxnFinishResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnFinishResponse.ProtoReflect.Descriptor instead.
+func (*TxnFinishResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *TxnFinishResponse) GetVersions() []uint64 {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *TxnFinishResponse) GetPreviousVersions() []uint64 {
+	if x != nil {
+		return x.PreviousVersions
+	}
+	return nil
+}
+
+// TxnForgetRequest deletes decisions to commit, after all their parts have been finished.
+type TxnForgetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 4,096, all with their home in this shard.
+	Attempts      []*TxnAttempt `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnForgetRequest) Reset() {
+	*x = TxnForgetRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnForgetRequest) ProtoMessage() {}
+
+func (x *TxnForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnForgetRequest.ProtoReflect.Descriptor instead.
+func (*TxnForgetRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *TxnForgetRequest) GetAttempts() []*TxnAttempt {
+	if x != nil {
+		return x.Attempts
+	}
+	return nil
+}
+
+type TxnForgetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnForgetResponse) Reset() {
+	*x = TxnForgetResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnForgetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnForgetResponse) ProtoMessage() {}
+
+func (x *TxnForgetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnForgetResponse.ProtoReflect.Descriptor instead.
+func (*TxnForgetResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+}
+
+// TxnLock is a lock that a request has met.
+type TxnLock struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The holder.
+	Attempt *TxnAttempt `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Since its part was prepared.
+	AgeMs uint64 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// Of the locked key.
+	Hash          uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnLock) Reset() {
+	*x = TxnLock{}
+	mi := &file_kvpb_kv_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnLock) ProtoMessage() {}
+
+func (x *TxnLock) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnLock.ProtoReflect.Descriptor instead.
+func (*TxnLock) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *TxnLock) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *TxnLock) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *TxnLock) GetHash() uint32 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+// FetchRequest is a linearizable read of keys of one shard. A second one shows whether they have
+// changed.
+type FetchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 16,384.
+	Keys       [][]byte `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	OmitValues bool     `protobuf:"varint,2,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	// Of a value that would bring the response above this size, only the length is returned. Zero or
+	// more than 8 MiB means 8 MiB.
+	MaxBytes      uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchRequest) Reset() {
+	*x = FetchRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchRequest) ProtoMessage() {}
+
+func (x *FetchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
+func (*FetchRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *FetchRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *FetchRequest) GetOmitValues() bool {
+	if x != nil {
+		return x.OmitValues
+	}
+	return false
+}
+
+func (x *FetchRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type FetchResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each key.
+	Records []*GetResponse `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// One for each key: it has not been written since this version. It is that of the key's record,
+	// even an expired one, or else that of the shard's last removal.
+	Stamps []uint64 `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`
+	// The shard's version before the keys were read.
+	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchResponse) Reset() {
+	*x = FetchResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchResponse) ProtoMessage() {}
+
+func (x *FetchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
+func (*FetchResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *FetchResponse) GetRecords() []*GetResponse {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *FetchResponse) GetStamps() []uint64 {
+	if x != nil {
+		return x.Stamps
+	}
+	return nil
+}
+
+func (x *FetchResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// OpenTxnsRequest lists a shard's prepared parts and its decisions to commit, oldest first.
+type OpenTxnsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Zero or more than 256 means 256.
+	Limit    uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	MinAgeMs uint64 `protobuf:"varint,2,opt,name=min_age_ms,json=minAgeMs,proto3" json:"min_age_ms,omitempty"`
+	// Begin after this many, and continue with the oldest at the end.
+	Skip          uint32 `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenTxnsRequest) Reset() {
+	*x = OpenTxnsRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenTxnsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenTxnsRequest) ProtoMessage() {}
+
+func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenTxnsRequest.ProtoReflect.Descriptor instead.
+func (*OpenTxnsRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *OpenTxnsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *OpenTxnsRequest) GetMinAgeMs() uint64 {
+	if x != nil {
+		return x.MinAgeMs
+	}
+	return 0
+}
+
+func (x *OpenTxnsRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+// OpenTxnsResponse also comes unrequested, with ID zero. It then lists abandoned transactions, which
+// the router should complete.
+type OpenTxnsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Txns  []*OpenTxn             `protobuf:"bytes,1,rep,name=txns,proto3" json:"txns,omitempty"`
+	// The totals of the shard, whatever their age.
+	Parts         uint32 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
+	Commits       uint32 `protobuf:"varint,3,opt,name=commits,proto3" json:"commits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenTxnsResponse) Reset() {
+	*x = OpenTxnsResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenTxnsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenTxnsResponse) ProtoMessage() {}
+
+func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenTxnsResponse.ProtoReflect.Descriptor instead.
+func (*OpenTxnsResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *OpenTxnsResponse) GetTxns() []*OpenTxn {
+	if x != nil {
+		return x.Txns
+	}
+	return nil
+}
+
+func (x *OpenTxnsResponse) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *OpenTxnsResponse) GetCommits() uint32 {
+	if x != nil {
+		return x.Commits
+	}
+	return 0
+}
+
+// OpenTxn is a prepared part, or a decision to commit that is not forgotten yet.
+type OpenTxn struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Shard   uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Attempt *TxnAttempt            `protobuf:"bytes,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	AgeMs   uint64                 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// It is a decision.
+	Committed  bool `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"`
+	ElseBranch bool `protobuf:"varint,5,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	// Of a decision: one hash of each other part. Of a part: one of its own.
+	Hashes []uint32 `protobuf:"fixed32,6,rep,packed,name=hashes,proto3" json:"hashes,omitempty"`
+	// Of a part: the keys that it locks, and its memory.
+	Keys          uint32 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenTxn) Reset() {
+	*x = OpenTxn{}
+	mi := &file_kvpb_kv_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenTxn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenTxn) ProtoMessage() {}
+
+func (x *OpenTxn) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenTxn.ProtoReflect.Descriptor instead.
+func (*OpenTxn) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *OpenTxn) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *OpenTxn) GetAttempt() *TxnAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *OpenTxn) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *OpenTxn) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
+func (x *OpenTxn) GetElseBranch() bool {
+	if x != nil {
+		return x.ElseBranch
+	}
+	return false
+}
+
+func (x *OpenTxn) GetHashes() []uint32 {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
+func (x *OpenTxn) GetKeys() uint32 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *OpenTxn) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type ScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Inclusive; empty means from the first key. Not together with prefix.
@@ -3185,7 +4799,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +4811,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +4824,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -3280,7 +4894,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +4906,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +4919,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -3342,7 +4956,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +4968,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +4981,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -3417,7 +5031,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +5043,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +5056,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -3479,7 +5093,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +5105,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +5118,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -3576,7 +5190,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +5202,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +5215,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -3638,7 +5252,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +5264,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +5277,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -3698,7 +5312,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +5324,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +5337,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -3761,7 +5375,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +5387,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +5400,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -3855,7 +5469,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +5481,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +5494,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -3932,7 +5546,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +5558,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +5571,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -4028,7 +5642,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +5654,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +5667,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -4089,7 +5703,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +5715,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +5728,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -4165,7 +5779,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +5791,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +5804,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -4233,7 +5847,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4245,7 +5859,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4258,7 +5872,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -4300,7 +5914,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +5926,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +5939,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -4366,6 +5980,14 @@ type Request struct {
 	//	*Request_Generic
 	//	*Request_Txn
 	//	*Request_FeedPage
+	//	*Request_LargeTxn
+	//	*Request_TxnPrepare
+	//	*Request_TxnDecide
+	//	*Request_TxnFinish
+	//	*Request_TxnAbort
+	//	*Request_TxnForget
+	//	*Request_Fetch
+	//	*Request_OpenTxns
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -4378,7 +6000,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +6012,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +6025,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Request) GetId() uint64 {
@@ -4560,6 +6182,78 @@ func (x *Request) GetFeedPage() *FeedPageRequest {
 	return nil
 }
 
+func (x *Request) GetLargeTxn() *LargeTxnRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_LargeTxn); ok {
+			return x.LargeTxn
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTxnPrepare() *TxnPrepareRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_TxnPrepare); ok {
+			return x.TxnPrepare
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTxnDecide() *TxnDecideRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_TxnDecide); ok {
+			return x.TxnDecide
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTxnFinish() *TxnFinishRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_TxnFinish); ok {
+			return x.TxnFinish
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTxnAbort() *TxnAbortRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_TxnAbort); ok {
+			return x.TxnAbort
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetTxnForget() *TxnForgetRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_TxnForget); ok {
+			return x.TxnForget
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetFetch() *FetchRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_Fetch); ok {
+			return x.Fetch
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetOpenTxns() *OpenTxnsRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_OpenTxns); ok {
+			return x.OpenTxns
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -4634,6 +6328,38 @@ type Request_FeedPage struct {
 	FeedPage *FeedPageRequest `protobuf:"bytes,19,opt,name=feed_page,json=feedPage,proto3,oneof"`
 }
 
+type Request_LargeTxn struct {
+	LargeTxn *LargeTxnRequest `protobuf:"bytes,20,opt,name=large_txn,json=largeTxn,proto3,oneof"`
+}
+
+type Request_TxnPrepare struct {
+	TxnPrepare *TxnPrepareRequest `protobuf:"bytes,21,opt,name=txn_prepare,json=txnPrepare,proto3,oneof"`
+}
+
+type Request_TxnDecide struct {
+	TxnDecide *TxnDecideRequest `protobuf:"bytes,22,opt,name=txn_decide,json=txnDecide,proto3,oneof"`
+}
+
+type Request_TxnFinish struct {
+	TxnFinish *TxnFinishRequest `protobuf:"bytes,23,opt,name=txn_finish,json=txnFinish,proto3,oneof"`
+}
+
+type Request_TxnAbort struct {
+	TxnAbort *TxnAbortRequest `protobuf:"bytes,24,opt,name=txn_abort,json=txnAbort,proto3,oneof"`
+}
+
+type Request_TxnForget struct {
+	TxnForget *TxnForgetRequest `protobuf:"bytes,25,opt,name=txn_forget,json=txnForget,proto3,oneof"`
+}
+
+type Request_Fetch struct {
+	Fetch *FetchRequest `protobuf:"bytes,26,opt,name=fetch,proto3,oneof"`
+}
+
+type Request_OpenTxns struct {
+	OpenTxns *OpenTxnsRequest `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -4662,10 +6388,27 @@ func (*Request_Txn) isRequest_Call() {}
 
 func (*Request_FeedPage) isRequest_Call() {}
 
+func (*Request_LargeTxn) isRequest_Call() {}
+
+func (*Request_TxnPrepare) isRequest_Call() {}
+
+func (*Request_TxnDecide) isRequest_Call() {}
+
+func (*Request_TxnFinish) isRequest_Call() {}
+
+func (*Request_TxnAbort) isRequest_Call() {}
+
+func (*Request_TxnForget) isRequest_Call() {}
+
+func (*Request_Fetch) isRequest_Call() {}
+
+func (*Request_OpenTxns) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
-	// Earlier requests are still answered; later ones are refused.
+	// Earlier requests are still answered; later ones are refused. With open_txns a store lists
+	// abandoned transactions.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The time spent in the store, for latency diagnosis.
 	TookUs uint32 `protobuf:"varint,3,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
@@ -4686,6 +6429,14 @@ type Response struct {
 	//	*Response_Generic
 	//	*Response_Txn
 	//	*Response_FeedPage
+	//	*Response_LargeTxn
+	//	*Response_TxnPrepare
+	//	*Response_TxnDecide
+	//	*Response_TxnFinish
+	//	*Response_TxnAbort
+	//	*Response_TxnForget
+	//	*Response_Fetch
+	//	*Response_OpenTxns
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4693,7 +6444,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4705,7 +6456,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4718,7 +6469,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Response) GetId() uint64 {
@@ -4877,6 +6628,78 @@ func (x *Response) GetFeedPage() *FeedPageResponse {
 	return nil
 }
 
+func (x *Response) GetLargeTxn() *LargeTxnResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_LargeTxn); ok {
+			return x.LargeTxn
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetTxnPrepare() *TxnPrepareResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_TxnPrepare); ok {
+			return x.TxnPrepare
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetTxnDecide() *TxnDecision {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_TxnDecide); ok {
+			return x.TxnDecide
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetTxnFinish() *TxnFinishResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_TxnFinish); ok {
+			return x.TxnFinish
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetTxnAbort() *TxnDecision {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_TxnAbort); ok {
+			return x.TxnAbort
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetTxnForget() *TxnForgetResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_TxnForget); ok {
+			return x.TxnForget
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetFetch() *FetchResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_Fetch); ok {
+			return x.Fetch
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetOpenTxns() *OpenTxnsResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_OpenTxns); ok {
+			return x.OpenTxns
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -4941,6 +6764,38 @@ type Response_FeedPage struct {
 	FeedPage *FeedPageResponse `protobuf:"bytes,18,opt,name=feed_page,json=feedPage,proto3,oneof"`
 }
 
+type Response_LargeTxn struct {
+	LargeTxn *LargeTxnResponse `protobuf:"bytes,20,opt,name=large_txn,json=largeTxn,proto3,oneof"`
+}
+
+type Response_TxnPrepare struct {
+	TxnPrepare *TxnPrepareResponse `protobuf:"bytes,21,opt,name=txn_prepare,json=txnPrepare,proto3,oneof"`
+}
+
+type Response_TxnDecide struct {
+	TxnDecide *TxnDecision `protobuf:"bytes,22,opt,name=txn_decide,json=txnDecide,proto3,oneof"`
+}
+
+type Response_TxnFinish struct {
+	TxnFinish *TxnFinishResponse `protobuf:"bytes,23,opt,name=txn_finish,json=txnFinish,proto3,oneof"`
+}
+
+type Response_TxnAbort struct {
+	TxnAbort *TxnDecision `protobuf:"bytes,24,opt,name=txn_abort,json=txnAbort,proto3,oneof"`
+}
+
+type Response_TxnForget struct {
+	TxnForget *TxnForgetResponse `protobuf:"bytes,25,opt,name=txn_forget,json=txnForget,proto3,oneof"`
+}
+
+type Response_Fetch struct {
+	Fetch *FetchResponse `protobuf:"bytes,26,opt,name=fetch,proto3,oneof"`
+}
+
+type Response_OpenTxns struct {
+	OpenTxns *OpenTxnsResponse `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -4971,6 +6826,22 @@ func (*Response_Txn) isResponse_Answer() {}
 
 func (*Response_FeedPage) isResponse_Answer() {}
 
+func (*Response_LargeTxn) isResponse_Answer() {}
+
+func (*Response_TxnPrepare) isResponse_Answer() {}
+
+func (*Response_TxnDecide) isResponse_Answer() {}
+
+func (*Response_TxnFinish) isResponse_Answer() {}
+
+func (*Response_TxnAbort) isResponse_Answer() {}
+
+func (*Response_TxnForget) isResponse_Answer() {}
+
+func (*Response_Fetch) isResponse_Answer() {}
+
+func (*Response_OpenTxns) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -4980,7 +6851,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4992,7 +6863,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5005,7 +6876,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -5024,7 +6895,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +6907,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +6920,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -5073,7 +6944,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +6956,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +6969,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -5146,14 +7017,16 @@ type ErrorDetail struct {
 	// The store's time, since 1970, with CLOCK_SKEW and SESSION_EXPIRED.
 	NowMs uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	// With EPOCH_STALE from a shard that has split: the shards that replace it, by ascending range.
-	Successors    []*Successor `protobuf:"bytes,11,rep,name=successors,proto3" json:"successors,omitempty"`
+	Successors []*Successor `protobuf:"bytes,11,rep,name=successors,proto3" json:"successors,omitempty"`
+	// With BUSY from a store: the lock that the request has met. Clients never get it.
+	Lock          *TxnLock `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +7038,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +7051,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -5258,6 +7131,13 @@ func (x *ErrorDetail) GetSuccessors() []*Successor {
 	return nil
 }
 
+func (x *ErrorDetail) GetLock() *TxnLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
+}
+
 // Successor is the route to a shard that has replaced a part of another one.
 type Successor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5271,7 +7151,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +7163,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +7176,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -5438,14 +7318,18 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x121\n" +
-	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"r\n" +
+	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"\x91\x01\n" +
 	"\x0fBatchGetRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12*\n" +
 	"\x05stale\x18\x02 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1f\n" +
 	"\vomit_values\x18\x03 \x01(\bR\n" +
-	"omitValues\"K\n" +
+	"omitValues\x12\x1d\n" +
+	"\n" +
+	"one_moment\x18\x04 \x01(\bR\toneMoment\"j\n" +
 	"\x10BatchGetResponse\x127\n" +
-	"\aanswers\x18\x01 \x03(\v2\x1d.miruvor.kv.v1.BatchGetAnswerR\aanswers\"~\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1d.miruvor.kv.v1.BatchGetAnswerR\aanswers\x12\x1d\n" +
+	"\n" +
+	"one_moment\x18\x02 \x01(\bR\toneMoment\"~\n" +
 	"\x0eBatchGetAnswer\x122\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x05value\x122\n" +
 	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05errorB\x04\n" +
@@ -5517,7 +7401,131 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\bR\aapplied\x122\n" +
 	"\aanswers\x18\x03 \x03(\v2\x18.miruvor.kv.v1.TxnAnswerR\aanswers\x12\x1b\n" +
-	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"\xe5\x01\n" +
+	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"T\n" +
+	"\x0fLargeTxnRequest\x12+\n" +
+	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
+	"\x05quiet\x18\x02 \x01(\bR\x05quiet\"a\n" +
+	"\x10LargeTxnResponse\x12,\n" +
+	"\x03txn\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.TxnResponseR\x03txn\x12\x1f\n" +
+	"\vfailed_hash\x18\x02 \x01(\aR\n" +
+	"failedHash\"K\n" +
+	"\n" +
+	"TxnAttempt\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
+	"\x04home\x18\x02 \x01(\aR\x04home\x12\x19\n" +
+	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\"b\n" +
+	"\aTxnPart\x12+\n" +
+	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
+	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x14\n" +
+	"\x05batch\x18\x03 \x01(\bR\x05batch\"\xdc\x02\n" +
+	"\tTxnResult\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
+	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
+	"\arefusal\x18\x03 \x01(\rR\arefusal\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x1b\n" +
+	"\texpiry_ms\x18\x05 \x01(\x04R\bexpiryMs\x121\n" +
+	"\bprevious\x18\x06 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\x12\x16\n" +
+	"\x06number\x18\a \x01(\x12R\x06number\x12\x12\n" +
+	"\x04text\x18\b \x01(\fR\x04text\x12\x17\n" +
+	"\atime_ms\x18\t \x01(\x04R\x06timeMs\x126\n" +
+	"\tunchanged\x18\n" +
+	" \x01(\v2\x18.miruvor.kv.v1.TxnResultR\tunchanged\x12\x1a\n" +
+	"\bposition\x18\v \x01(\rR\bposition\"\x93\x01\n" +
+	"\tTxnBranch\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1b\n" +
+	"\tfailed_op\x18\x02 \x01(\rR\bfailedOp\x12\x1b\n" +
+	"\ttoo_large\x18\x03 \x01(\bR\btooLarge\x122\n" +
+	"\aresults\x18\x04 \x03(\v2\x18.miruvor.kv.v1.TxnResultR\aresults\"t\n" +
+	"\x11TxnPrepareRequest\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
+	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\"\xbf\x01\n" +
+	"\x12TxnPrepareResponse\x12\x12\n" +
+	"\x04held\x18\x01 \x01(\bR\x04held\x12\x1f\n" +
+	"\vfailed_hash\x18\x02 \x01(\aR\n" +
+	"failedHash\x129\n" +
+	"\vthen_branch\x18\x03 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\n" +
+	"thenBranch\x129\n" +
+	"\velse_branch\x18\x04 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\n" +
+	"elseBranch\"f\n" +
+	"\tTxnOthers\x12\x18\n" +
+	"\arefused\x18\x01 \x01(\bR\arefused\x12%\n" +
+	"\x0ereturned_bytes\x18\x02 \x01(\rR\rreturnedBytes\x12\x18\n" +
+	"\aresults\x18\x03 \x01(\fR\aresults\"\xd3\x02\n" +
+	"\x10TxnDecideRequest\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
+	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\x12\"\n" +
+	"\fparticipants\x18\x03 \x03(\aR\fparticipants\x12#\n" +
+	"\rothers_failed\x18\x04 \x01(\bR\fothersFailed\x12\x1f\n" +
+	"\vfailed_hash\x18\x05 \x01(\aR\n" +
+	"failedHash\x129\n" +
+	"\vthen_others\x18\x06 \x01(\v2\x18.miruvor.kv.v1.TxnOthersR\n" +
+	"thenOthers\x129\n" +
+	"\velse_others\x18\a \x01(\v2\x18.miruvor.kv.v1.TxnOthersR\n" +
+	"elseOthers\"x\n" +
+	"\x0fTxnAbortRequest\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x120\n" +
+	"\asession\x18\x02 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"\x91\x02\n" +
+	"\vTxnDecision\x12\x1c\n" +
+	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1f\n" +
+	"\velse_branch\x18\x02 \x01(\bR\n" +
+	"elseBranch\x12\"\n" +
+	"\fparticipants\x18\x03 \x03(\aR\fparticipants\x123\n" +
+	"\aoutcome\x18\x04 \x01(\v2\x19.miruvor.kv.v1.TxnOutcomeR\aoutcome\x12'\n" +
+	"\x0fsession_expired\x18\x05 \x01(\bR\x0esessionExpired\x12*\n" +
+	"\x04lock\x18\x06 \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\x12\x15\n" +
+	"\x06now_ms\x18\a \x01(\x04R\x05nowMs\"\xa1\x01\n" +
+	"\n" +
+	"TxnOutcome\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
+	"\tsucceeded\x18\x02 \x01(\bR\tsucceeded\x12\x1f\n" +
+	"\vfailed_hash\x18\x03 \x01(\aR\n" +
+	"failedHash\x12,\n" +
+	"\x04home\x18\x04 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\x04home\x12\x16\n" +
+	"\x06others\x18\x05 \x01(\fR\x06others\"\x94\x01\n" +
+	"\x10TxnFinishRequest\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\aR\x04hash\x12\x16\n" +
+	"\x06commit\x18\x03 \x01(\bR\x06commit\x12\x1f\n" +
+	"\velse_branch\x18\x04 \x01(\bR\n" +
+	"elseBranch\"\\\n" +
+	"\x11TxnFinishResponse\x12\x1a\n" +
+	"\bversions\x18\x01 \x03(\x04R\bversions\x12+\n" +
+	"\x11previous_versions\x18\x02 \x03(\x04R\x10previousVersions\"I\n" +
+	"\x10TxnForgetRequest\x125\n" +
+	"\battempts\x18\x01 \x03(\v2\x19.miruvor.kv.v1.TxnAttemptR\battempts\"\x13\n" +
+	"\x11TxnForgetResponse\"i\n" +
+	"\aTxnLock\x123\n" +
+	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"`\n" +
+	"\fFetchRequest\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
+	"\vomit_values\x18\x02 \x01(\bR\n" +
+	"omitValues\x12\x1b\n" +
+	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\"w\n" +
+	"\rFetchResponse\x124\n" +
+	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
+	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"Y\n" +
+	"\x0fOpenTxnsRequest\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x1c\n" +
+	"\n" +
+	"min_age_ms\x18\x02 \x01(\x04R\bminAgeMs\x12\x12\n" +
+	"\x04skip\x18\x03 \x01(\rR\x04skip\"n\n" +
+	"\x10OpenTxnsResponse\x12*\n" +
+	"\x04txns\x18\x01 \x03(\v2\x16.miruvor.kv.v1.OpenTxnR\x04txns\x12\x14\n" +
+	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x18\n" +
+	"\acommits\x18\x03 \x01(\rR\acommits\"\xec\x01\n" +
+	"\aOpenTxn\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x123\n" +
+	"\aattempt\x18\x02 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1c\n" +
+	"\tcommitted\x18\x04 \x01(\bR\tcommitted\x12\x1f\n" +
+	"\velse_branch\x18\x05 \x01(\bR\n" +
+	"elseBranch\x12\x16\n" +
+	"\x06hashes\x18\x06 \x03(\aR\x06hashes\x12\x12\n" +
+	"\x04keys\x18\a \x01(\rR\x04keys\x12\x14\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\xe5\x01\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -5607,7 +7615,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x8d\b\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x8a\f\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -5629,10 +7637,22 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"deletePage\x127\n" +
 	"\ageneric\x18\x11 \x01(\v2\x1b.miruvor.kv.v1.GenericWriteH\x00R\ageneric\x12-\n" +
 	"\x03txn\x18\x12 \x01(\v2\x19.miruvor.kv.v1.TxnRequestH\x00R\x03txn\x12=\n" +
-	"\tfeed_page\x18\x13 \x01(\v2\x1e.miruvor.kv.v1.FeedPageRequestH\x00R\bfeedPage\x120\n" +
+	"\tfeed_page\x18\x13 \x01(\v2\x1e.miruvor.kv.v1.FeedPageRequestH\x00R\bfeedPage\x12=\n" +
+	"\tlarge_txn\x18\x14 \x01(\v2\x1e.miruvor.kv.v1.LargeTxnRequestH\x00R\blargeTxn\x12C\n" +
+	"\vtxn_prepare\x18\x15 \x01(\v2 .miruvor.kv.v1.TxnPrepareRequestH\x00R\n" +
+	"txnPrepare\x12@\n" +
+	"\n" +
+	"txn_decide\x18\x16 \x01(\v2\x1f.miruvor.kv.v1.TxnDecideRequestH\x00R\ttxnDecide\x12@\n" +
+	"\n" +
+	"txn_finish\x18\x17 \x01(\v2\x1f.miruvor.kv.v1.TxnFinishRequestH\x00R\ttxnFinish\x12=\n" +
+	"\ttxn_abort\x18\x18 \x01(\v2\x1e.miruvor.kv.v1.TxnAbortRequestH\x00R\btxnAbort\x12@\n" +
+	"\n" +
+	"txn_forget\x18\x19 \x01(\v2\x1f.miruvor.kv.v1.TxnForgetRequestH\x00R\ttxnForget\x123\n" +
+	"\x05fetch\x18\x1a \x01(\v2\x1b.miruvor.kv.v1.FetchRequestH\x00R\x05fetch\x12=\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1e.miruvor.kv.v1.OpenTxnsRequestH\x00R\bopenTxns\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\xc6\a\n" +
+	"\x04call\"\xc0\v\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -5653,7 +7673,19 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"deletePage\x128\n" +
 	"\ageneric\x18\x10 \x01(\v2\x1c.miruvor.kv.v1.GenericResultH\x00R\ageneric\x12.\n" +
 	"\x03txn\x18\x11 \x01(\v2\x1a.miruvor.kv.v1.TxnResponseH\x00R\x03txn\x12>\n" +
-	"\tfeed_page\x18\x12 \x01(\v2\x1f.miruvor.kv.v1.FeedPageResponseH\x00R\bfeedPageB\b\n" +
+	"\tfeed_page\x18\x12 \x01(\v2\x1f.miruvor.kv.v1.FeedPageResponseH\x00R\bfeedPage\x12>\n" +
+	"\tlarge_txn\x18\x14 \x01(\v2\x1f.miruvor.kv.v1.LargeTxnResponseH\x00R\blargeTxn\x12D\n" +
+	"\vtxn_prepare\x18\x15 \x01(\v2!.miruvor.kv.v1.TxnPrepareResponseH\x00R\n" +
+	"txnPrepare\x12;\n" +
+	"\n" +
+	"txn_decide\x18\x16 \x01(\v2\x1a.miruvor.kv.v1.TxnDecisionH\x00R\ttxnDecide\x12A\n" +
+	"\n" +
+	"txn_finish\x18\x17 \x01(\v2 .miruvor.kv.v1.TxnFinishResponseH\x00R\ttxnFinish\x129\n" +
+	"\ttxn_abort\x18\x18 \x01(\v2\x1a.miruvor.kv.v1.TxnDecisionH\x00R\btxnAbort\x12A\n" +
+	"\n" +
+	"txn_forget\x18\x19 \x01(\v2 .miruvor.kv.v1.TxnForgetResponseH\x00R\ttxnForget\x124\n" +
+	"\x05fetch\x18\x1a \x01(\v2\x1c.miruvor.kv.v1.FetchResponseH\x00R\x05fetch\x12>\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1f.miruvor.kv.v1.OpenTxnsResponseH\x00R\bopenTxnsB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -5666,7 +7698,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\x97\x03\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xc3\x03\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -5681,7 +7713,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	" \x01(\x04R\x05nowMs\x128\n" +
 	"\n" +
 	"successors\x18\v \x03(\v2\x18.miruvor.kv.v1.SuccessorR\n" +
-	"successors\"\xae\x01\n" +
+	"successors\x12*\n" +
+	"\x04lock\x18\f \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\"\xae\x01\n" +
 	"\tSuccessor\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12,\n" +
@@ -5784,7 +7817,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(ChangeKind)(0),                // 1: miruvor.kv.v1.ChangeKind
@@ -5825,32 +7858,55 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*TxnRequest)(nil),             // 36: miruvor.kv.v1.TxnRequest
 	(*TxnAnswer)(nil),              // 37: miruvor.kv.v1.TxnAnswer
 	(*TxnResponse)(nil),            // 38: miruvor.kv.v1.TxnResponse
-	(*ScanRequest)(nil),            // 39: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 40: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 41: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 42: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 43: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 44: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 45: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 46: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 47: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 48: miruvor.kv.v1.WatchResponse
-	(*Change)(nil),                 // 49: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 50: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 51: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 52: miruvor.kv.v1.FeedPageResponse
-	(*Session)(nil),                // 53: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 54: miruvor.kv.v1.Target
-	(*Request)(nil),                // 55: miruvor.kv.v1.Request
-	(*Response)(nil),               // 56: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 57: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 58: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 59: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 60: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 61: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 62: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 63: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 64: miruvor.meta.v1.Peer
+	(*LargeTxnRequest)(nil),        // 39: miruvor.kv.v1.LargeTxnRequest
+	(*LargeTxnResponse)(nil),       // 40: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 41: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 42: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 43: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 44: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 45: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 46: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 47: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 48: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 49: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 50: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 51: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 52: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 53: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 54: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 55: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 56: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 57: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 58: miruvor.kv.v1.FetchResponse
+	(*OpenTxnsRequest)(nil),        // 59: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 60: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 61: miruvor.kv.v1.OpenTxn
+	(*ScanRequest)(nil),            // 62: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 63: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 64: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 65: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 66: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 67: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 68: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 69: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 70: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 71: miruvor.kv.v1.WatchResponse
+	(*Change)(nil),                 // 72: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 73: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 74: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 75: miruvor.kv.v1.FeedPageResponse
+	(*Session)(nil),                // 76: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 77: miruvor.kv.v1.Target
+	(*Request)(nil),                // 78: miruvor.kv.v1.Request
+	(*Response)(nil),               // 79: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 80: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 81: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 82: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 83: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 84: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 85: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 86: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 87: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	7,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
@@ -5874,7 +7930,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	7,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	27,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	10,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	60,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	83,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	5,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	6,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	8,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -5886,7 +7942,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	21,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	23,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	28,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	60,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	83,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	12,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	14,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	16,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -5903,100 +7959,142 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	34,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	35,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	35,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	60,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	83,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	10,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	31,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	37,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	7,   // 54: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	8,   // 55: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	53,  // 56: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	7,   // 57: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	8,   // 58: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	49,  // 59: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	1,   // 60: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	2,   // 61: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	50,  // 62: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	62,  // 63: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	50,  // 64: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	63,  // 65: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	54,  // 66: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	9,   // 67: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	11,  // 68: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	13,  // 69: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	15,  // 70: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	43,  // 71: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	17,  // 72: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 73: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	21,  // 74: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	23,  // 75: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	32,  // 76: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	45,  // 77: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	28,  // 78: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	36,  // 79: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	51,  // 80: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	53,  // 81: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	60,  // 82: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 83: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	12,  // 84: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	14,  // 85: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	16,  // 86: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	44,  // 87: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	18,  // 88: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 89: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	22,  // 90: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	24,  // 91: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	33,  // 92: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	46,  // 93: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	29,  // 94: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	38,  // 95: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	52,  // 96: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	55,  // 97: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	56,  // 98: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	3,   // 99: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	4,   // 100: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	59,  // 101: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	63,  // 102: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	61,  // 103: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	62,  // 104: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	63,  // 105: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	64,  // 106: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	9,   // 107: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	11,  // 108: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	13,  // 109: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	15,  // 110: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	17,  // 111: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 112: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	21,  // 113: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	23,  // 114: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	25,  // 115: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	32,  // 116: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	36,  // 117: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	39,  // 118: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	41,  // 119: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	47,  // 120: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	57,  // 121: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	57,  // 122: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	10,  // 123: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	12,  // 124: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	14,  // 125: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	16,  // 126: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	18,  // 127: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 128: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	22,  // 129: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	24,  // 130: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	26,  // 131: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	33,  // 132: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	38,  // 133: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	40,  // 134: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	42,  // 135: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	48,  // 136: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	58,  // 137: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	58,  // 138: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	123, // [123:139] is the sub-list for method output_type
-	107, // [107:123] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	36,  // 54: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	38,  // 55: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	36,  // 56: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	8,   // 57: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	43,  // 58: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	43,  // 59: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	41,  // 60: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	42,  // 61: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	44,  // 62: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	44,  // 63: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	41,  // 64: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	42,  // 65: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	47,  // 66: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	47,  // 67: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	41,  // 68: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	76,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	51,  // 70: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	56,  // 71: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	44,  // 72: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	41,  // 73: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	41,  // 74: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	41,  // 75: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	10,  // 76: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	61,  // 77: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	41,  // 78: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	7,   // 79: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	8,   // 80: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	76,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	7,   // 82: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	8,   // 83: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	72,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	1,   // 85: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	2,   // 86: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	73,  // 87: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	85,  // 88: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	73,  // 89: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	86,  // 90: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	77,  // 91: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	9,   // 92: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	11,  // 93: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	13,  // 94: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	15,  // 95: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	66,  // 96: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	17,  // 97: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 98: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	21,  // 99: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	23,  // 100: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	32,  // 101: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	68,  // 102: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	28,  // 103: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	36,  // 104: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	74,  // 105: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	39,  // 106: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	45,  // 107: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	48,  // 108: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	52,  // 109: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	49,  // 110: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	54,  // 111: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	57,  // 112: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	59,  // 113: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	76,  // 114: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	83,  // 115: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 116: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	12,  // 117: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	14,  // 118: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	16,  // 119: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	67,  // 120: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	18,  // 121: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 122: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	22,  // 123: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	24,  // 124: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	33,  // 125: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	69,  // 126: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	29,  // 127: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	38,  // 128: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	75,  // 129: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	40,  // 130: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	46,  // 131: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	50,  // 132: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	53,  // 133: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	50,  // 134: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	55,  // 135: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	58,  // 136: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	60,  // 137: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	78,  // 138: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	79,  // 139: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	3,   // 140: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	4,   // 141: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	82,  // 142: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	86,  // 143: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	84,  // 144: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	56,  // 145: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	85,  // 146: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	86,  // 147: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	87,  // 148: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	9,   // 149: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	11,  // 150: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	13,  // 151: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	15,  // 152: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	17,  // 153: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	19,  // 154: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	21,  // 155: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	23,  // 156: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	25,  // 157: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	32,  // 158: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	36,  // 159: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	62,  // 160: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	64,  // 161: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	70,  // 162: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	80,  // 163: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	80,  // 164: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	10,  // 165: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	12,  // 166: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	14,  // 167: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	16,  // 168: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	18,  // 169: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	20,  // 170: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	22,  // 171: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	24,  // 172: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	26,  // 173: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	33,  // 174: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	38,  // 175: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	63,  // 176: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	65,  // 177: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	71,  // 178: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	81,  // 179: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	81,  // 180: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	165, // [165:181] is the sub-list for method output_type
+	149, // [149:165] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -6050,7 +8148,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[50].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[73].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -6065,8 +8163,16 @@ func file_kvpb_kv_proto_init() {
 		(*Request_Generic)(nil),
 		(*Request_Txn)(nil),
 		(*Request_FeedPage)(nil),
+		(*Request_LargeTxn)(nil),
+		(*Request_TxnPrepare)(nil),
+		(*Request_TxnDecide)(nil),
+		(*Request_TxnFinish)(nil),
+		(*Request_TxnAbort)(nil),
+		(*Request_TxnForget)(nil),
+		(*Request_Fetch)(nil),
+		(*Request_OpenTxns)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[51].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[74].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -6082,6 +8188,14 @@ func file_kvpb_kv_proto_init() {
 		(*Response_Generic)(nil),
 		(*Response_Txn)(nil),
 		(*Response_FeedPage)(nil),
+		(*Response_LargeTxn)(nil),
+		(*Response_TxnPrepare)(nil),
+		(*Response_TxnDecide)(nil),
+		(*Response_TxnFinish)(nil),
+		(*Response_TxnAbort)(nil),
+		(*Response_TxnForget)(nil),
+		(*Response_Fetch)(nil),
+		(*Response_OpenTxns)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6089,7 +8203,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   57,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

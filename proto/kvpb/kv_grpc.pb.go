@@ -55,12 +55,13 @@ type KVClient interface {
 	SetRange(ctx context.Context, in *SetRangeRequest, opts ...grpc.CallOption) (*SetRangeResponse, error)
 	// Sets, moves or removes the expiry of a key, and may return its record.
 	Expire(ctx context.Context, in *ExpireRequest, opts ...grpc.CallOption) (*ExpireResponse, error)
-	// One answer per key, in the order of the request; each key is linearizable,
-	// the keys together are not one snapshot.
+	// One answer per key, in the order of the request; each key is linearizable.
+	// The keys together are one snapshot only with one_moment.
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(ctx context.Context, in *BatchWriteRequest, opts ...grpc.CallOption) (*BatchWriteResponse, error)
-	// Compares, reads and writes keys of one {tag} in one step. Needs feature level 3.
+	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
+	// keys have one {tag}.
 	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.
@@ -280,12 +281,13 @@ type KVServer interface {
 	SetRange(context.Context, *SetRangeRequest) (*SetRangeResponse, error)
 	// Sets, moves or removes the expiry of a key, and may return its record.
 	Expire(context.Context, *ExpireRequest) (*ExpireResponse, error)
-	// One answer per key, in the order of the request; each key is linearizable,
-	// the keys together are not one snapshot.
+	// One answer per key, in the order of the request; each key is linearizable.
+	// The keys together are one snapshot only with one_moment.
 	BatchGet(context.Context, *BatchGetRequest) (*BatchGetResponse, error)
 	// One answer per write, in the order of the request.
 	BatchWrite(context.Context, *BatchWriteRequest) (*BatchWriteResponse, error)
-	// Compares, reads and writes keys of one {tag} in one step. Needs feature level 3.
+	// Compares, reads and writes keys in one step. Needs feature level 3, and level 6 unless all
+	// keys have one {tag}.
 	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
 	// Keys in ascending (or descending) byte order over the whole store. Each
 	// shard's part of a page is one linearizable snapshot.

@@ -90,6 +90,12 @@ func TestEveryKindOfRequestNeedsARight(t *testing.T) {
 		if txn := r.GetTxn(); txn != nil {
 			txn.ElseOps = []*kvpb.TxnOp{write.ToTxn(get("w"))}
 		}
+		if large := r.GetLargeTxn(); large != nil {
+			large.Txn = &kvpb.TxnRequest{Compare: []*kvpb.Compare{{}}}
+		}
+		if fetch := r.GetFetch(); fetch != nil {
+			fetch.Keys = [][]byte{{'k'}}
+		}
 		expect(t, c, denied, r)
 	}
 	expect(t, c, denied, &kvpb.Request{}, get("news"), get("xy"))

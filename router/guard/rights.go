@@ -121,6 +121,21 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 		return k.span(access.Admin, Span{r.GetDeletePage().GetStart(), r.GetDeletePage().GetEnd()})
 	},
 	request.FeedPage: func(k check, _ *kvpb.Request) *kvpb.ErrorDetail { return k.span(access.Read, Span{}) },
+	request.LargeTxn: func(k check, r *kvpb.Request) *kvpb.ErrorDetail { return k.txn(r.GetLargeTxn().GetTxn()) },
+	request.Fetch: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
+		return k.caller.AuthorizeReads(k.action, r.GetFetch().GetKeys())
+	},
+	// The steps of a transaction run as the router (X21).
+	request.TxnPrepare: administersAllKeys,
+	request.TxnDecide:  administersAllKeys,
+	request.TxnFinish:  administersAllKeys,
+	request.TxnAbort:   administersAllKeys,
+	request.TxnForget:  administersAllKeys,
+	request.OpenTxns:   administersAllKeys,
+}
+
+func administersAllKeys(k check, _ *kvpb.Request) *kvpb.ErrorDetail {
+	return k.span(access.Admin, Span{})
 }
 
 func refuseUnknown() *kvpb.ErrorDetail {

@@ -42,6 +42,9 @@ var writeExamples = map[command.Kind]struct {
 // compositeKinds hold or accompany writes. wrappers uses each of them.
 var compositeKinds = []command.Kind{command.Batch, command.Txn, command.Compare, command.Read}
 
+// stepKinds make up transactions over shards. The tests of packages fsm and fsmtest cover them.
+var stepKinds = []command.Kind{command.LargeTxn, command.TxnPrepare, command.TxnDecide, command.TxnFinish, command.TxnAbort, command.TxnForget}
+
 // shardExamples has a command of every kind that only a shard executes.
 var shardExamples = map[command.Kind]command.Command{
 	command.DeleteRange: {Number: 1},
@@ -61,7 +64,7 @@ func TestEveryKindHasAnExample(t *testing.T) {
 	for _, kind := range command.Kinds() {
 		_, isWrite := writeExamples[kind]
 		_, isShards := shardExamples[kind]
-		if isWrite != kind.IsWrite() || !isWrite && !isShards && !slices.Contains(compositeKinds, kind) {
+		if isWrite != kind.IsWrite() || !isWrite && !isShards && !slices.Contains(slices.Concat(compositeKinds, stepKinds), kind) {
 			t.Errorf("kind %d (%q) has no example in the right table of this file", kind, kind.Name())
 		}
 	}

@@ -29,6 +29,7 @@ import (
 //	  fenceOnly: term, number          writesOnly: count, and as many commands
 //	  numberAndWrites: number, count, and as many commands
 //	  planAndValue: term and number of the fence, number, length, value
+//	  stepOnly, stepAndWrites: see txn_steps.go
 //	IfVersion: version                 IfValue: length, value
 //	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
@@ -36,7 +37,7 @@ import (
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the newest format.
-	Format = 6
+	Format = 7
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
@@ -97,6 +98,11 @@ func (c *Command) AppendTo(b []byte) []byte {
 		b = appendBytes(binary.AppendUvarint(b, uint64(c.Number)), c.Value)
 	case whenOnly:
 		b = append(b, byte(c.When))
+	case stepOnly:
+		b = c.appendStep(b)
+	case stepAndWrites:
+		b = c.appendStep(b)
+		fallthrough
 	case numberAndWrites:
 		b = binary.AppendUvarint(b, uint64(c.Number))
 		fallthrough
@@ -142,6 +148,9 @@ func (c *Command) flags() byte {
 // Size bounds the bytes that AppendTo adds for the command.
 func (c *Command) Size() int {
 	size := commandHeadMax + len(c.Key) + len(c.Value) + len(c.Condition.Value)
+	if c.Step != nil {
+		size += c.Step.size()
+	}
 	for i := range c.Writes {
 		size += c.Writes[i].Size()
 	}
@@ -243,6 +252,11 @@ func (d *Decoder) command(c *Command) {
 		c.Number, c.Value = int64(d.uvarint()), d.bytes()
 	case whenOnly:
 		c.When = When(d.byte())
+	case stepOnly:
+		d.step(c)
+	case stepAndWrites:
+		d.step(c)
+		fallthrough
 	case numberAndWrites:
 		c.Number = int64(d.uvarint())
 		fallthrough
@@ -269,13 +283,13 @@ func (d *Decoder) command(c *Command) {
 // writes decodes the commands of a Batch or Txn. It rejects nesting without recursing.
 func (d *Decoder) writes(c *Command) {
 	n := d.uvarint()
-	if n > MaxBatch || n > uint64(len(d.rest)) {
+	if n > uint64(c.Kind.maxWrites()) || n > uint64(len(d.rest)) {
 		d.fail("a batch of %d writes in %d bytes", n, len(d.rest))
 		return
 	}
 	c.Writes = make([]Command, n)
 	for i := range c.Writes {
-		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]) == Txn) {
+		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches()) {
 			d.fail("a batch in a batch")
 		}
 		if d.err != nil {

@@ -121,13 +121,14 @@ type Session struct {
 	FirstSent uint64
 }
 
-// Command is one mutation, of one key but for Batch, Txn, DeleteRange, RaiseFence,
-// Tick, RaiseLevel, Mark and EndShard.
+// Command is one mutation: of one key, of several, or of the shard as a whole.
 type Command struct {
 	Kind           Kind
 	Atomic         bool // of a Batch or Txn
 	ReturnPrevious bool
 	When           When
+	Quiet          bool // of a LargeTxn or a part: only reads have results (X16)
+	AsBatch        bool // of a part: it belongs to an atomic batch, so every write is tried (X13)
 	Key            []byte
 	Value          []byte
 	Number         int64
@@ -136,6 +137,7 @@ type Command struct {
 	Expiry         Expiry
 	Session        Session
 	Writes         []Command
+	Step           *Step // of the steps of a transaction over shards; nil for all other kinds
 }
 
 // Reads reports whether the outcome depends on what the key held before, or

@@ -60,6 +60,19 @@ const (
 	FeedSet
 	// FeedTrim deletes the oldest records of the history, those below Number (F4).
 	FeedTrim
+	// LargeTxn is a Txn with the limits of X16, which may be Quiet.
+	LargeTxn
+	// TxnPrepare locks the keys of a part, whose Writes are as in a Txn, and stores it (X3).
+	TxnPrepare
+	// TxnDecide commits an attempt together with the home's part, or aborts it (X4).
+	TxnDecide
+	// TxnFinish executes or drops a prepared part (X5).
+	TxnFinish
+	// TxnAbort returns the decision on an attempt, and aborts it if there is none (X7). Its Session
+	// is that of the TxnDecide, and is only looked up.
+	TxnAbort
+	// TxnForget deletes decisions to commit (X8).
+	TxnForget
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -85,13 +98,19 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Tick:           {level: level.First},
 	RaiseLevel:     {level: level.Replicated, operands: signedNumber},
 	SetBit:         {level: level.Replicated, name: "set_bit", operands: numberAndValue, rewrites: true, perByte: 8},
-	Txn:            {level: level.Transactions, operands: numberAndWrites, rewrites: true},
-	Compare:        {level: level.Transactions},
-	Read:           {level: level.Transactions},
+	Txn:            {level: level.Txn, operands: numberAndWrites, rewrites: true},
+	Compare:        {level: level.Txn},
+	Read:           {level: level.Txn},
 	Mark:           {level: level.Split, operands: planAndValue},
 	EndShard:       {level: level.Split, operands: planAndValue},
 	FeedSet:        {level: level.Watch, operands: signedNumber},
 	FeedTrim:       {level: level.Watch, operands: signedNumber},
+	LargeTxn:       {level: level.Transactions, operands: stepAndWrites, rewrites: true},
+	TxnPrepare:     {level: level.Transactions, operands: stepAndWrites, rewrites: true},
+	TxnDecide:      {level: level.Transactions, operands: stepAndWrites, rewrites: true},
+	TxnFinish:      {level: level.Transactions, operands: stepOnly, rewrites: true},
+	TxnAbort:       {level: level.Transactions, operands: stepOnly},
+	TxnForget:      {level: level.Transactions, operands: stepOnly},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -106,7 +125,20 @@ const (
 	writesOnly
 	numberAndWrites
 	planAndValue
+	stepOnly
+	stepAndWrites
 )
+
+// HasBranches reports whether the Writes of the kind are comparisons and two branches. See Parts.
+func (k Kind) HasBranches() bool { return k == Txn || kinds[k].operands == stepAndWrites }
+
+// maxWrites bounds the Writes of the kind.
+func (k Kind) maxWrites() int {
+	if kinds[k].operands == stepAndWrites {
+		return MaxTxnOps
+	}
+	return MaxBatch
+}
 
 // Name labels a client's write of one key in metrics and logs. Other kinds have none.
 func (k Kind) Name() string { return kinds[k].name }

@@ -15,13 +15,22 @@ func (c *Command) Parts() (compares, then, otherwise []Command) {
 	return c.Writes[:n], c.Writes[n:c.Number], c.Writes[c.Number:]
 }
 
+// Branch returns the operations of one branch of a valid Txn.
+func (c *Command) Branch(otherwise bool) []Command {
+	if otherwise {
+		return c.Writes[c.Number:]
+	}
+	_, then, _ := c.Parts()
+	return then
+}
+
 // CheckTxn checks the size of a transaction.
-func CheckTxn(parts, bytes int) error {
+func CheckTxn(parts, maxParts, bytes int) error {
 	switch {
 	case parts == 0:
 		return errors.New("the transaction is empty: give a comparison or an operation")
-	case parts > MaxBatch:
-		return TooLargeError(fmt.Sprintf("the transaction has %d comparisons and operations, at most %d are allowed", parts, MaxBatch))
+	case parts > maxParts:
+		return TooLargeError(fmt.Sprintf("the transaction has %d comparisons and operations, at most %d are allowed", parts, maxParts))
 	case bytes > MaxBatchBytes:
 		return tooLarge("transaction", bytes, MaxBatchBytes)
 	}
@@ -44,7 +53,7 @@ func (c *Command) checkTxn() error {
 		}
 		bytes += len(part.Key) + len(part.Value) + len(part.Condition.Value)
 	}
-	return CheckTxn(len(c.Writes), bytes)
+	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), bytes)
 }
 
 // ValidateInTxn is Validate for a comparison or an operation of a Txn.

@@ -43,7 +43,7 @@ func TestMisplacedPartsOfATxnAreMalformed(t *testing.T) {
 		txn(1, Command{Kind: Compare, Key: put.Key}),
 		txn(1, Command{Kind: Tick}),
 	} {
-		if _, _, err := decode(encode(Header{Level: level.Transactions}, []Command{c})); !errors.Is(err, ErrMalformed) {
+		if _, _, err := decode(encode(Header{Level: level.Txn}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("command %d: %v", i, err)
 		}
 	}

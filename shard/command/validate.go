@@ -43,6 +43,8 @@ func (c *Command) checkKey() error {
 		return nil
 	case Txn:
 		return c.checkTxn()
+	case LargeTxn, TxnPrepare, TxnDecide, TxnFinish, TxnAbort, TxnForget:
+		return c.checkStep()
 	case Compare, Read:
 		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:

@@ -28,6 +28,11 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	if out.Applied {
 		return out, nil
 	}
+	return e.rollBackBatch(out)
+}
+
+// rollBackBatch undoes a batch. Only the writes that prevented it keep their results.
+func (e *Evaluator) rollBackBatch(out Outcome) (Outcome, error) {
 	for i := range out.Writes {
 		if out.Writes[i].Applied {
 			out.Writes[i] = Outcome{Existed: out.Writes[i].Existed}

@@ -48,15 +48,17 @@ type Evaluator struct {
 	Store Store
 	// BytesWritten counts the bytes of the values written, even if they were rolled back.
 	BytesWritten int
+	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.
+	firstOwnVersion uint64
 }
 
-// Apply runs a Batch, a Txn or a command of one key. It refuses every other kind, and every
-// unknown condition, as Unsupported.
+// Apply runs a Batch, a Txn, a LargeTxn or a command of one key. It refuses every other kind, and
+// every unknown condition, as Unsupported.
 func (e *Evaluator) Apply(c *command.Command) (Outcome, error) {
 	switch c.Kind {
 	case command.Batch:
 		return e.batch(c)
-	case command.Txn:
+	case command.Txn, command.LargeTxn:
 		return e.txn(c)
 	default:
 		return e.one(c)
@@ -94,7 +96,7 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	if !known {
 		return Outcome{Refusal: Unsupported}, nil
 	}
-	if !held {
+	if !held || e.namesOwnVersion(&c.Condition) {
 		return Outcome{Existed: before != nil, Previous: before}, nil
 	}
 	out.Existed = before != nil && c.Reads()
@@ -103,6 +105,11 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	}
 	err = e.change(c, before, stored, &out)
 	return out, err
+}
+
+// namesOwnVersion reports whether a condition asks for a version that the running part gives (X5).
+func (e *Evaluator) namesOwnVersion(c *command.Condition) bool {
+	return c.Guard == command.IfVersion && e.firstOwnVersion != 0 && c.Version >= e.firstOwnVersion
 }
 
 // holds tests a condition on a live record, or on nil for an absent key. A record without a

@@ -3,6 +3,7 @@ package effect
 import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Outcome is the result of applying a command. Every write in progress holds one, so its fields
@@ -17,14 +18,15 @@ type Outcome struct {
 	Else bool
 
 	// Each field of this group belongs to the kinds that it names. See Result.
-	OldBit    uint8  // SetBit
-	Length    uint32 // Append, SetRange, Read: of the value afterwards
-	Deleted   uint32 // DeleteRange: the live keys that it removed
-	FailedOp  uint32 // Txn: the index of the operation that rolled it back
-	Sum       int64  // Increment
-	FloatSum  string // IncrementFloat
-	ResumeKey string // DeleteRange: where the rest begins; empty at the end
-	Time      uint64 // Txn: the time from which the TTLs of its reads count
+	OldBit     uint8          // SetBit
+	Length     uint32         // Append, SetRange, Read: of the value afterwards
+	Deleted    uint32         // DeleteRange: the live keys that it removed
+	FailedOp   uint32         // Txn: the index of the operation that rolled it back
+	FailedHash partition.Hash // LargeTxn and parts: of the key of a comparison that failed (X18)
+	Sum        int64          // Increment
+	FloatSum   string         // IncrementFloat
+	ResumeKey  string         // DeleteRange: where the rest begins; empty at the end
+	Time       uint64         // Txn: the time from which the TTLs of its reads count
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
 	Version, Expiry uint64
@@ -32,7 +34,12 @@ type Outcome struct {
 	Previous *keys.Record
 	// Writes are the outcomes of a Batch, or of the branch that a Txn ran. See Operations.
 	Writes []Outcome
+	// Step is set for TxnPrepare, TxnDecide and TxnAbort, and with the refusal Locked.
+	Step *StepOutcome
 }
+
+// AnyKind stands for an operation on one key whose kind is not known, in Result and SetResult.
+const AnyKind command.Kind = 0
 
 // Result returns the fields that belong to a kind as one number and one text, which is how
 // sessions store them and how messages carry them.
@@ -44,8 +51,10 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 		return int64(o.Length), ""
 	case command.DeleteRange:
 		return int64(o.Deleted), o.ResumeKey
-	case command.Txn:
-		return int64(o.FailedOp), ""
+	case command.Txn, command.LargeTxn, command.TxnDecide:
+		return int64(o.FailedHash)<<32 | int64(o.FailedOp), ""
+	case AnyKind: // at most one is set
+		return o.Sum + int64(o.Length) + int64(o.OldBit), o.FloatSum
 	case command.Increment:
 		return o.Sum, ""
 	case command.IncrementFloat:
@@ -64,8 +73,10 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 		o.Length = uint32(number)
 	case command.DeleteRange:
 		o.Deleted, o.ResumeKey = uint32(number), text
-	case command.Txn:
-		o.FailedOp = uint32(number)
+	case command.Txn, command.LargeTxn, command.TxnDecide:
+		o.FailedOp, o.FailedHash = uint32(number), partition.Hash(number>>32)
+	case AnyKind:
+		o.Sum, o.FloatSum = number, text
 	case command.Increment:
 		o.Sum = number
 	case command.IncrementFloat:
@@ -76,14 +87,13 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 
 // Operations returns the parts of c to which Writes belong.
 func (o *Outcome) Operations(c *command.Command) []command.Command {
-	if c.Kind != command.Txn {
+	switch {
+	case !c.Kind.HasBranches():
 		return c.Writes
+	case c.Quiet:
+		return onlyReads(c.Branch(o.Else))
 	}
-	_, then, otherwise := c.Parts()
-	if o.Else {
-		return otherwise
-	}
-	return then
+	return c.Branch(o.Else)
 }
 
 // BytesReturned is the size of the previous values in the outcome.
@@ -93,6 +103,9 @@ func (o *Outcome) BytesReturned() (bytes int) {
 	}
 	for i := range o.Writes {
 		bytes += o.Writes[i].BytesReturned()
+	}
+	if o.Step != nil {
+		bytes += o.Step.Then.bytesReturned() + o.Step.Otherwise.bytesReturned()
 	}
 	return bytes
 }
@@ -121,4 +134,11 @@ const (
 	Unsupported
 	// ShardEnded: the command follows the end of a shard that has split.
 	ShardEnded
+	// Locked: a prepared part holds a key of the command, which was not executed and may be retried
+	// (X6). Outcome.Step has the lock.
+	Locked
+	// TxnsFull: the shard holds as many parts or decisions as it may (X3).
+	TxnsFull
+	// PartGone: the TxnPrepare is a late duplicate, or its session has expired (X10).
+	PartGone
 )

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // txn compares and then runs one branch, all at one moment (T1).
@@ -12,11 +13,11 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	if slices.ContainsFunc(compares, isUnknownComparison) {
 		return Outcome{Refusal: Unsupported}, nil
 	}
-	held, err := e.allHold(compares)
+	compared, err := e.Compare(c)
 	if err != nil {
 		return Outcome{}, err
 	}
-	if !held {
+	if compared.Else {
 		branch = otherwise
 	}
 	e.Store.Savepoint()
@@ -24,8 +25,9 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	if err == nil && !out.Applied { // T3
 		out, err = e.rollBack(branch, out)
 	}
-	out.Else = !held
+	out.Else, out.FailedHash = compared.Else, compared.FailedHash
 	out.Time = e.Store.Now()
+	out.silence(c)
 	return out, err
 }
 
@@ -35,17 +37,23 @@ func isUnknownComparison(c command.Command) bool {
 	return !known || c.Condition.Guard == command.Unguarded
 }
 
-func (e *Evaluator) allHold(compares []command.Command) (bool, error) {
+// Compare tests the comparisons of a transaction or a part. It sets only Else and FailedHash.
+func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
+	compares, _, _ := c.Parts()
 	for i := range compares {
 		r, err := e.live(compares[i].Key)
 		if err != nil {
-			return false, err
+			return Outcome{}, err
 		}
 		if held, _ := holds(&compares[i].Condition, r); !held {
-			return false, nil
+			out := Outcome{Else: true}
+			if c.Kind != command.Txn { // whose stored outcome has no place for it
+				out.FailedHash = partition.Of(compares[i].Key)
+			}
+			return out, nil
 		}
 	}
-	return true, nil
+	return Outcome{}, nil
 }
 
 // runBranch applies operations in order. Unless the outcome is Applied, the caller must roll

@@ -8,7 +8,7 @@ import (
 )
 
 func TestASetBitThatChangesNothingKeepsTheVersionFromTheFourthLevel(t *testing.T) {
-	for _, l := range []level.Level{level.Transactions, level.Split} {
+	for _, l := range []level.Level{level.Txn, level.Split} {
 		h := txnHarness(t)
 		h.machine.state.Level = l
 		version := uint64(0)

@@ -142,7 +142,7 @@ func TestVersionsContinueInAChild(t *testing.T) {
 }
 
 func TestAChildAnswersTheRetryOfItsPartOfABatch(t *testing.T) {
-	for _, stored := range []level.Level{level.Transactions, level.Split} {
+	for _, stored := range []level.Level{level.Txn, level.Split} {
 		h := splitHarness(t)
 		h.machine.state.Level = stored
 		whole := command.Command{Kind: command.Batch, Session: command.Session{Client: 1, Sequence: 1, FirstSent: h.now}}

@@ -20,7 +20,7 @@ func txnOf(compares, then, otherwise []command.Command) command.Command {
 
 func txnHarness(t rapid.TB) *harness {
 	h := newHarness(t)
-	h.machine.state.Level, h.now = level.Transactions, 1000
+	h.machine.state.Level, h.now = level.Txn, 1000
 	return h
 }
 

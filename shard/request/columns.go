@@ -86,18 +86,18 @@ func omitBatchValues(r *kvpb.Response, _ func() *kvpb.ErrorDetail) {
 // Txn.
 
 func checkTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckTxn(r.GetTxn()) }
-func txnKey(r *kvpb.Request) []byte              { return write.TxnKey(r.GetTxn()) }
-func txnWrites(r *kvpb.Request) bool             { return write.TxnWrites(r.GetTxn()) }
+func txnKey(r *kvpb.Request) []byte              { return write.TxnKey(TxnOf(r)) }
+func txnWrites(r *kvpb.Request) bool             { return write.TxnWrites(TxnOf(r)) }
 
 func txnOnlyDeletes(r *kvpb.Request) bool {
-	t := r.GetTxn()
+	t := TxnOf(r)
 	return !slices.ContainsFunc(t.GetThenOps(), storesData) && !slices.ContainsFunc(t.GetElseOps(), storesData)
 }
 
 func storesData(op *kvpb.TxnOp) bool { return op.GetGet() == nil && op.GetWrite().GetDelete() == nil }
 
 func txnParts(r *kvpb.Request) (all, run int) {
-	t := r.GetTxn()
+	t := TxnOf(r)
 	all = len(t.GetCompare()) + len(t.GetThenOps()) + len(t.GetElseOps())
 	run = len(t.GetCompare()) + max(len(t.GetThenOps()), len(t.GetElseOps()))
 	return all, run
@@ -108,14 +108,14 @@ func txnMatches(r *kvpb.Request, got *kvpb.Response) bool {
 }
 
 func txnValueBytes(r *kvpb.Response) (n int) {
-	for _, a := range r.GetTxn().GetAnswers() {
+	for _, a := range txnResponseOf(r).GetAnswers() {
 		n += len(a.GetGet().GetValue()) + previousBytes(a.GetWrite())
 	}
 	return n
 }
 
 func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
-	write.OmitValues(r.GetTxn(), why())
+	write.OmitValues(txnResponseOf(r), why())
 }
 
 // ScanPage.

@@ -37,6 +37,22 @@ const (
 	DeletePage
 	// FeedPage reads the next changes of one shard, for watches.
 	FeedPage
+	// LargeTxn is a Txn on any keys of one shard, with the limits of X16.
+	LargeTxn
+	// TxnPrepare locks and stores one shard's part of a transaction (X3).
+	TxnPrepare
+	// TxnDecide commits a transaction at its home (X4).
+	TxnDecide
+	// TxnFinish executes or drops a prepared part (X5).
+	TxnFinish
+	// TxnAbort asks the home for its decision, and aborts if there is none (X7).
+	TxnAbort
+	// TxnForget deletes decisions whose parts are all finished (X8).
+	TxnForget
+	// Fetch reads keys of one shard, with what shows later whether they have changed (X12).
+	Fetch
+	// OpenTxns lists the prepared parts and the commits of one shard.
+	OpenTxns
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -64,6 +80,22 @@ func KindOf(r *kvpb.Request) Kind {
 		return DeletePage
 	case *kvpb.Request_FeedPage:
 		return FeedPage
+	case *kvpb.Request_LargeTxn:
+		return LargeTxn
+	case *kvpb.Request_TxnPrepare:
+		return TxnPrepare
+	case *kvpb.Request_TxnDecide:
+		return TxnDecide
+	case *kvpb.Request_TxnFinish:
+		return TxnFinish
+	case *kvpb.Request_TxnAbort:
+		return TxnAbort
+	case *kvpb.Request_TxnForget:
+		return TxnForget
+	case *kvpb.Request_Fetch:
+		return Fetch
+	case *kvpb.Request_OpenTxns:
+		return OpenTxns
 	}
 	return Unknown
 }
@@ -86,6 +118,22 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return DeletePage
 	case *kvpb.Response_FeedPage:
 		return FeedPage
+	case *kvpb.Response_LargeTxn:
+		return LargeTxn
+	case *kvpb.Response_TxnPrepare:
+		return TxnPrepare
+	case *kvpb.Response_TxnDecide:
+		return TxnDecide
+	case *kvpb.Response_TxnFinish:
+		return TxnFinish
+	case *kvpb.Response_TxnAbort:
+		return TxnAbort
+	case *kvpb.Response_TxnForget:
+		return TxnForget
+	case *kvpb.Response_Fetch:
+		return Fetch
+	case *kvpb.Response_OpenTxns:
+		return OpenTxns
 	}
 	return Unknown
 }
@@ -98,6 +146,8 @@ type row struct {
 	// client that sent one would bypass the checks of the call that it is a step of.
 	public bool
 	isRead bool
+	// See txn_columns.go.
+	resolves, needsSync bool
 
 	check       func(*kvpb.Request) *kvpb.ErrorDetail
 	key         func(*kvpb.Request) []byte
@@ -150,5 +200,45 @@ var kinds = [NumKinds]row{
 		name: "feed_page", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: feedValueBytes, omitValues: failRead,
+	},
+	LargeTxn: {
+		name:  "large_txn",
+		check: checkLargeTxn, key: txnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
+		matches: largeTxnMatches, valueBytes: txnValueBytes, omitValues: omitTxnValues,
+	},
+	TxnPrepare: { // without its values the router aborts
+		name: "txn_prepare", needsSync: true,
+		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
+		matches: alwaysMatches, valueBytes: prepareValueBytes, omitValues: failRead,
+	},
+	TxnDecide: {
+		name: "txn_decide", needsSync: true,
+		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
+		matches: alwaysMatches, valueBytes: decisionValueBytes, omitValues: omitDecisionValues,
+	},
+	TxnFinish: { // its data was admitted with the TxnPrepare
+		name: "txn_finish", resolves: true, needsSync: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	TxnAbort: {
+		name: "txn_abort", resolves: true, needsSync: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: decisionValueBytes, omitValues: omitDecisionValues,
+	},
+	TxnForget: {
+		name: "txn_forget", resolves: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	Fetch: {
+		name: "fetch", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: fetchParts,
+		matches: fetchMatches, valueBytes: fetchValueBytes, omitValues: failRead,
+	},
+	OpenTxns: {
+		name: "open_txns", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
 }

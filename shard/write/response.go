@@ -17,14 +17,21 @@ const maxPreviousBytes = 8 << 20
 // caller that has none passes zero.
 func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.Response {
 	switch {
+	case out.Refusal == effect.Locked:
+		return kvpb.ErrorResponse(LockedError(out.Step.Lock, out.Time, shard))
 	case out.Refusal != 0:
 		return kvpb.ErrorResponse(refused(out.Refusal, shard))
+	case c.Step != nil:
+		return stepResponse(c, out)
 	case len(out.Writes) != len(out.Operations(c)):
 		d := invalid(fmt.Sprintf("sequence %d of the session was used for a different request: give each write its own", c.Session.Sequence))
 		d.Shard = uint64(shard)
 		return kvpb.ErrorResponse(d)
 	case c.Kind == command.Txn:
 		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: txnResponse(c, out, shard)}}
+	case c.Kind == command.LargeTxn:
+		large := &kvpb.LargeTxnResponse{Txn: txnResponse(c, out, shard), FailedHash: uint32(out.FailedHash)}
+		return &kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: large}}
 	case c.Kind == command.Batch:
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: batchResponse(c, out, shard)}}
 	case c.Kind == command.DeleteRange:
@@ -127,6 +134,12 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command needs a higher feature level than shard %v has", shard)
 	case effect.ShardEnded:
 		return kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %v has split", shard)
+	case effect.Locked:
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a transaction that has not ended holds a key in shard %v: retry", shard)
+	case effect.TxnsFull:
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v holds as many open transactions as it may: retry", shard)
+	case effect.PartGone:
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v no longer accepts this attempt at the transaction: retry", shard)
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

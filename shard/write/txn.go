@@ -67,7 +67,11 @@ func TxnWrites(r *kvpb.TxnRequest) bool {
 
 // Branch returns the operations that a response answers.
 func Branch(r *kvpb.TxnRequest, got *kvpb.TxnResponse) []*kvpb.TxnOp {
-	if got.GetSucceeded() {
+	return branchOf(r, got.GetSucceeded())
+}
+
+func branchOf(r *kvpb.TxnRequest, succeeded bool) []*kvpb.TxnOp {
+	if succeeded {
 		return r.GetThenOps()
 	}
 	return r.GetElseOps()
@@ -76,7 +80,7 @@ func Branch(r *kvpb.TxnRequest, got *kvpb.TxnResponse) []*kvpb.TxnOp {
 // OmitValues drops the values of a response for which a router has no memory. The transaction has
 // taken effect, so only its reads fail.
 func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
-	for _, a := range got.Answers {
+	for _, a := range got.GetAnswers() {
 		if previous := ResultOf(a.GetWrite()).Previous; previous != nil {
 			previous.Value, previous.ValueOmitted = nil, true
 		}
@@ -89,18 +93,27 @@ func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
 // CheckTxn refuses a transaction that is incomplete, exceeds a limit (T1) or has keys of several
 // hashes (T2).
 func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
-	if err := command.CheckTxn(countParts(r), r.SizeVT()); err != nil {
+	if err := command.CheckTxn(countParts(r), command.MaxBatch, r.SizeVT()); err != nil {
 		return Refusal(err)
 	}
+	if d := checkParts(r); d != nil {
+		return d
+	}
+	return CheckOneHash(r)
+}
+
+func checkParts(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if d := checkEach("compare", r.Compare, checkCompare); d != nil {
 		return d
 	}
 	if d := checkEach("then", r.ThenOps, checkTxnOp); d != nil {
 		return d
 	}
-	if d := checkEach("else", r.ElseOps, checkTxnOp); d != nil {
-		return d
-	}
+	return checkEach("else", r.ElseOps, checkTxnOp)
+}
+
+// CheckOneHash refuses a transaction with keys of several hashes (T2).
+func CheckOneHash(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	first := TxnKey(r)
 	hash := partition.Of(first)
 	for key := range TxnKeys(r) {

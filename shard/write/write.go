@@ -22,6 +22,7 @@
 //	which write or batch is valid; which Txn  check.go; txn.go
 //	size limits of keys, values and batches   shard/command/command.go
 //	a response; the text of a refusal         response.go
+//	transactions over shards                  txn_steps.go, txn_divide.go, txn_merge.go
 package write
 
 import (
@@ -70,6 +71,9 @@ func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 		return command.Command{Kind: command.DeleteRange, Key: page.Start, Value: page.End, Number: int64(page.Limit)}, true
 	case *kvpb.Request_Txn:
 		return txnCommand(call.Txn)
+	case *kvpb.Request_LargeTxn, *kvpb.Request_TxnPrepare, *kvpb.Request_TxnDecide,
+		*kvpb.Request_TxnFinish, *kvpb.Request_TxnAbort, *kvpb.Request_TxnForget:
+		return stepCommand(r)
 	case *kvpb.Request_BatchWrite:
 		batch := call.BatchWrite
 		c = command.Command{Kind: command.Batch, Atomic: batch.Atomic, Writes: make([]command.Command, len(batch.Writes))}

@@ -1,0 +1,263 @@
+package command
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Limits of transactions over shards. They belong to the entry format.
+const (
+	// MaxTxnOps bounds the comparisons and operations of a LargeTxn or a part (X16).
+	MaxTxnOps = 65536
+	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
+	MaxTxnKeys = 16384
+	// MaxForget bounds the decisions that one TxnForget deletes.
+	MaxForget = 4096
+	// MaxOthersBytes bounds Others.Results.
+	MaxOthersBytes = 64 << 10
+	// MaxTxnAhead bounds how far the limit of an attempt may be ahead of a leader's clock, in ms (X1).
+	MaxTxnAhead = 30_000
+)
+
+// TxnID is drawn at random for each attempt at a transaction over shards. It is never zero.
+type TxnID [16]byte
+
+// String writes the ID in hexadecimal.
+func (id TxnID) String() string { return hex.EncodeToString(id[:]) }
+
+// Attempt is all that is needed to learn whether an attempt has committed (X1).
+type Attempt struct {
+	ID TxnID
+	// Home is a hash of the shard that decides.
+	Home partition.Hash
+	// Limit is the home's time, in ms since 1970, from which the attempt cannot commit.
+	Limit uint64
+}
+
+// Step holds the operands of a step of a transaction over shards (X2). Each group of fields
+// belongs to the kind that it names.
+type Step struct {
+	Attempt // all but TxnForget
+
+	// TxnFinish.
+	Hash   partition.Hash // by which it was routed
+	Commit bool
+	// Else selects the branch of a TxnFinish. In a TxnDecide it says that a comparison of another
+	// part has failed, on a key with Hash.
+	Else bool
+
+	// TxnDecide.
+	Participants           []partition.Hash // one of each other part
+	ThenOthers, ElseOthers Others
+
+	// TxnForget.
+	Forget []Attempt
+}
+
+// Others is what one branch does in all parts but the home's.
+type Others struct {
+	Refused       bool
+	ReturnedBytes uint32
+	// Results is stored with the outcome, and only routers read it. If it is empty, no outcome is
+	// stored.
+	Results []byte
+}
+
+// OthersOf returns what a branch of a TxnDecide does in the other parts.
+func (s *Step) OthersOf(otherwise bool) *Others {
+	if otherwise {
+		return &s.ElseOthers
+	}
+	return &s.ThenOthers
+}
+
+// Hashes returns the hashes besides those of its keys that a command's shard must have (X11).
+func (c *Command) Hashes() (hashes []partition.Hash) {
+	switch c.Kind {
+	case TxnDecide, TxnAbort:
+		return []partition.Hash{c.Step.Home}
+	case TxnFinish:
+		return []partition.Hash{c.Step.Hash}
+	case TxnForget:
+		for _, a := range c.Step.Forget {
+			hashes = append(hashes, a.Home)
+		}
+	default: // only keys
+	}
+	return hashes
+}
+
+// Accesses yields each key that a command names, and whether it may change that key. A DeleteRange
+// names none.
+func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
+	return func(yield func([]byte, bool) bool) {
+		if (c.Kind.IsWrite() || c.Kind == Reap) && !yield(c.Key, true) {
+			return
+		}
+		for i := range c.Writes {
+			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && op.Kind != Read) {
+				return
+			}
+		}
+	}
+}
+
+// checkStep checks a LargeTxn or a step.
+func (c *Command) checkStep() error {
+	switch {
+	case len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded:
+		return errors.New("a transaction takes no key or condition of its own")
+	case (c.Step == nil) != (c.Kind == LargeTxn):
+		return errors.New("exactly the steps of a transaction over shards name an attempt")
+	case c.Session != (Session{}) && (c.Kind == TxnFinish || c.Kind == TxnForget):
+		return errors.New("finishing and forgetting a transaction take no session")
+	}
+	if c.Step != nil {
+		if err := c.Step.check(c.Kind); err != nil {
+			return err
+		}
+	}
+	if !c.Kind.HasBranches() {
+		return nil
+	}
+	if err := c.checkTxn(); err != nil || !c.AsBatch {
+		return err
+	}
+	for i := range c.Writes {
+		if !c.Writes[i].Kind.IsWrite() || i >= int(c.Number) || !c.Atomic || c.Quiet || c.Kind == LargeTxn {
+			return errors.New("the part of a batch is atomic, is not quiet, and holds only writes in its first branch")
+		}
+	}
+	return nil
+}
+
+func (s *Step) check(kind Kind) error {
+	switch {
+	case kind == TxnForget && (len(s.Forget) == 0 || len(s.Forget) > MaxForget):
+		return fmt.Errorf("%d decisions cannot be forgotten at once: give 1 to %d", len(s.Forget), MaxForget)
+	case kind != TxnForget && (s.ID == TxnID{} || s.Limit > MaxTime):
+		return errors.New("an attempt at a transaction needs a random ID of 16 bytes and a time limit")
+	case len(s.Participants) > MaxTxnKeys:
+		return fmt.Errorf("the transaction has %d parts, at most %d are allowed", len(s.Participants), MaxTxnKeys)
+	}
+	if size := max(len(s.ThenOthers.Results), len(s.ElseOthers.Results)); size > MaxOthersBytes {
+		return tooLarge("result of the other parts", size, MaxOthersBytes)
+	}
+	return nil
+}
+
+// The operands of a LargeTxn and of the steps. Hashes are u32.
+//
+//	flags u8
+//	unless LargeTxn:
+//	  attempt: ID (16 bytes), home, limit
+//	  hash
+//	  count, participants
+//	  for each branch: returned bytes, length, results
+//	  count, attempts to forget
+//	if the kind has branches: as numberAndWrites
+const (
+	quietBit = 1 << iota
+	asBatchBit
+	commitBit
+	elseBit
+	thenRefusedBit
+	elseRefusedBit
+	stepBits = 1<<iota - 1
+
+	attemptBytesMax = len(TxnID{}) + 4 + binary.MaxVarintLen64
+)
+
+func bitIf(set bool, bit byte) byte {
+	if set {
+		return bit
+	}
+	return 0
+}
+
+func (c *Command) appendStep(b []byte) []byte {
+	flags := bitIf(c.Quiet, quietBit) | bitIf(c.AsBatch, asBatchBit)
+	s := c.Step
+	if s == nil {
+		return append(b, flags)
+	}
+	flags |= bitIf(s.Commit, commitBit) | bitIf(s.Else, elseBit)
+	flags |= bitIf(s.ThenOthers.Refused, thenRefusedBit) | bitIf(s.ElseOthers.Refused, elseRefusedBit)
+	b = s.appendTo(append(b, flags))
+	b = binary.LittleEndian.AppendUint32(b, uint32(s.Hash))
+	b = binary.AppendUvarint(b, uint64(len(s.Participants)))
+	for _, hash := range s.Participants {
+		b = binary.LittleEndian.AppendUint32(b, uint32(hash))
+	}
+	for _, others := range [...]*Others{&s.ThenOthers, &s.ElseOthers} {
+		b = appendBytes(binary.AppendUvarint(b, uint64(others.ReturnedBytes)), others.Results)
+	}
+	b = binary.AppendUvarint(b, uint64(len(s.Forget)))
+	for i := range s.Forget {
+		b = s.Forget[i].appendTo(b)
+	}
+	return b
+}
+
+func (a *Attempt) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(append(b, a.ID[:]...), uint32(a.Home))
+	return binary.AppendUvarint(b, a.Limit)
+}
+
+// size bounds the bytes that appendStep adds.
+func (s *Step) size() int {
+	const fixed = 1 + 4 + 6*binary.MaxVarintLen32
+	return fixed + (1+len(s.Forget))*attemptBytesMax + 4*len(s.Participants) + len(s.ThenOthers.Results) + len(s.ElseOthers.Results)
+}
+
+func (d *Decoder) step(c *Command) {
+	flags := d.byte()
+	if flags&^stepBits != 0 {
+		d.fail("a transaction with flags %#x", flags)
+	}
+	c.Quiet, c.AsBatch = flags&quietBit != 0, flags&asBatchBit != 0
+	if c.Kind == LargeTxn {
+		return
+	}
+	s := &Step{Attempt: d.attempt(), Hash: d.hash(), Commit: flags&commitBit != 0, Else: flags&elseBit != 0}
+	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
+		s.Participants = append(s.Participants, d.hash())
+	}
+	s.ThenOthers = d.others(flags&thenRefusedBit != 0)
+	s.ElseOthers = d.others(flags&elseRefusedBit != 0)
+	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
+		s.Forget = append(s.Forget, d.attempt())
+	}
+	c.Step = s
+}
+
+func (d *Decoder) attempt() (a Attempt) {
+	binary.LittleEndian.PutUint64(a.ID[:], d.uint64())
+	binary.LittleEndian.PutUint64(a.ID[8:], d.uint64())
+	a.Home = d.hash()
+	a.Limit = d.uvarint()
+	return a
+}
+
+func (d *Decoder) others(refused bool) Others {
+	o := Others{Refused: refused, ReturnedBytes: uint32(d.uvarint())}
+	if results := d.bytes(); len(results) > 0 {
+		o.Results = results
+	}
+	return o
+}
+
+func (d *Decoder) hash() partition.Hash {
+	if len(d.rest) < 4 {
+		d.fail("it ends early")
+		return 0
+	}
+	hash := partition.Hash(binary.LittleEndian.Uint32(d.rest))
+	d.rest = d.rest[4:]
+	return hash
+}

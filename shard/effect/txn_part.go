@@ -1,0 +1,216 @@
+package effect
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A part is what a transaction over shards does in one shard. Its comparisons do not choose its
+// branch alone, and another part may roll it back. This file evaluates parts; package fsm keeps
+// their locks and decisions.
+
+// FailedElsewhere is the FailedOp of a part that another part has rolled back.
+const FailedElsewhere = math.MaxUint32
+
+// StepOutcome is the outcome of a step of a transaction over shards, or of a command at a lock.
+type StepOutcome struct {
+	// Lock is the one that the command has met.
+	Lock *Lock
+
+	// Then and Otherwise say what a prepared part will do. Then is nil if a comparison has failed.
+	Then, Otherwise *Branch
+
+	// The other fields answer a TxnDecide or TxnAbort, as those of kvpb.TxnDecision do.
+	Committed, Else bool
+	Participants    []partition.Hash
+	SessionExpired  bool
+	// Result is the outcome of the transaction at its home, or nil. The attempt ResultOf had it. That
+	// ID is zero if the transaction ran in one shard.
+	Result   *Outcome
+	ResultOf command.TxnID
+	// Others is what was stored of the other parts' results.
+	Others []byte
+}
+
+// Lock is a prepared part's hold on a key.
+type Lock struct {
+	command.Attempt
+	PreparedMs uint64
+	Hash       partition.Hash // of the key
+}
+
+// Branch is the outcome that one branch of a part will have. Its writes have no versions yet.
+type Branch struct {
+	Outcome
+	// Unchanged has the results that reads have instead if another part rolls the branch back, by
+	// their index in Writes. It lacks those that stay the same.
+	Unchanged map[int]Outcome
+}
+
+func (b *Branch) bytesReturned() (bytes int) {
+	if b == nil {
+		return 0
+	}
+	for _, read := range b.Unchanged {
+		bytes += read.BytesReturned()
+	}
+	return bytes + b.BytesReturned()
+}
+
+// Prepare compares and tries the branches of a part, and changes nothing (X3).
+func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
+	out, err := e.Compare(c)
+	if err != nil {
+		return Outcome{}, err
+	}
+	out.Applied, out.Step = true, &StepOutcome{}
+	if !out.Else {
+		if out.Step.Then, err = e.try(c, false); err != nil {
+			return Outcome{}, err
+		}
+	}
+	out.Step.Otherwise, err = e.try(c, true)
+	return out, err
+}
+
+func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
+	t := Evaluator{Store: &trial{Store: e.Store}}
+	out, err := t.runPart(c, otherwise, &command.Others{})
+	e.BytesWritten += t.BytesWritten
+	b := &Branch{Outcome: out}
+	if err != nil || !out.Applied || !c.Atomic {
+		return b, err
+	}
+	returned, ops := 0, out.Operations(c)
+	for i := range ops {
+		if ops[i].Kind != command.Read || out.Writes[i].Version != 0 { // a version shows that it saw no write
+			continue
+		}
+		read, err := e.read(&ops[i])
+		if err != nil {
+			return nil, err
+		}
+		returned += read.BytesReturned()
+		if returned > command.MaxTxnReturned {
+			return &Branch{Outcome: Outcome{Refusal: TxnTooLarge}}, nil
+		}
+		if read.Existed || out.Writes[i].Existed {
+			if b.Unchanged == nil {
+				b.Unchanged = map[int]Outcome{}
+			}
+			b.Unchanged[i] = read
+		}
+	}
+	return b, nil
+}
+
+// RunPart executes one branch of a part. It rolls the branch back if that is refused here or in
+// the other parts (X4, X5).
+//
+// Prepare could not know the versions of the branch's writes, so no condition matches them.
+func (e *Evaluator) RunPart(c *command.Command, otherwise bool, others *command.Others) (Outcome, error) {
+	e.firstOwnVersion = e.Store.Version() + 1
+	out, err := e.runPart(c, otherwise, others)
+	e.firstOwnVersion = 0
+	return out, err
+}
+
+func (e *Evaluator) runPart(c *command.Command, otherwise bool, others *command.Others) (out Outcome, err error) {
+	if c.AsBatch {
+		out, err = e.batchPart(c.Branch(otherwise), others)
+	} else {
+		out, err = e.txnPart(c.Branch(otherwise), c.Atomic, others)
+	}
+	out.Else, out.Time = otherwise, e.Store.Now()
+	out.silence(c)
+	return out, err
+}
+
+func (e *Evaluator) batchPart(writes []command.Command, others *command.Others) (Outcome, error) {
+	out, err := e.batch(&command.Command{Kind: command.Batch, Atomic: true, Writes: writes})
+	if err != nil || !out.Applied || !others.Refused {
+		return out, err
+	}
+	out.Applied = false
+	return e.rollBackBatch(out)
+}
+
+func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.Others) (Outcome, error) {
+	e.Store.Savepoint()
+	out, err := e.runBranch(ops, atomic)
+	switch {
+	case err != nil:
+		return Outcome{}, err
+	case out.BytesReturned()+int(others.ReturnedBytes) > command.MaxTxnReturned:
+		out = Outcome{Refusal: TxnTooLarge}
+	case out.Applied && others.Refused:
+		out.Applied, out.FailedOp = false, FailedElsewhere
+	case out.Applied:
+		return out, nil
+	}
+	return e.rollBack(ops, out)
+}
+
+// silence removes the results of writes from the outcome of a quiet command (X16).
+func (o *Outcome) silence(c *command.Command) {
+	if !c.Quiet {
+		return
+	}
+	var reads []Outcome
+	ops := c.Branch(o.Else)
+	for i := range o.Writes {
+		if ops[i].Kind == command.Read {
+			reads = append(reads, o.Writes[i])
+		}
+	}
+	o.Writes = reads
+}
+
+// onlyReads returns the operations of a quiet branch that have results.
+func onlyReads(ops []command.Command) []command.Command {
+	return slices.Collect(func(yield func(command.Command) bool) {
+		for i := range ops {
+			if ops[i].Kind == command.Read && !yield(ops[i]) {
+				return
+			}
+		}
+	})
+}
+
+// trial is a Store that keeps its writes to itself, and gives them no versions.
+type trial struct {
+	Store
+	written map[string]*keys.Record // nil for a deleted key
+}
+
+func (t *trial) Get(key []byte) (r *keys.Record, expired bool, err error) {
+	if r, written := t.written[string(key)]; written {
+		return r, r != nil && r.Expired(t.Now()), nil
+	}
+	return t.Store.Get(key)
+}
+
+func (t *trial) Write(c Change) (version uint64, err error) {
+	if t.written == nil {
+		t.written = map[string]*keys.Record{}
+	}
+	var r *keys.Record
+	if !c.Deleted {
+		r = &c.Record
+	}
+	t.written[string(c.Key)] = r
+	return 0, nil
+}
+
+func (*trial) AllowsBlindWrites() bool { return true }
+func (*trial) Version() uint64         { return 0 }
+func (*trial) Savepoint()              {}
+
+func (t *trial) Rollback() error {
+	clear(t.written)
+	return nil
+}

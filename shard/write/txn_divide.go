@@ -1,0 +1,210 @@
+package write
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Division is one attempt at a transaction, divided by shard (X2). It builds the requests of the
+// steps, and merges their responses into the one that a single shard would have given. It sends
+// nothing, and is not safe for concurrent use.
+//
+// Operations on different keys do not depend on each other. Parts therefore need to agree on only
+// two things: which branch runs, and whether it is rolled back.
+type Division struct {
+	// Parts has the home first.
+	Parts []*Part
+
+	request *kvpb.Request
+	whole   *kvpb.TxnPart
+	writes  bool
+	attempt command.TxnID // set by Decide
+}
+
+// Part is what a transaction does in one shard.
+type Part struct {
+	Shard ident.ShardID
+	// Hash addresses the part after a split. That of the home is the attempt's home.
+	Hash    partition.Hash
+	Message *kvpb.TxnPart
+
+	// The caller sets these responses of every part but the home. Decide needs Prepared.
+	// Finished is optional, and adds the versions of writes to Response.
+	Prepared *kvpb.TxnPrepareResponse
+	Finished *kvpb.TxnFinishResponse
+
+	// then and otherwise are the index of each of its operations in the whole branch.
+	then, otherwise []uint32
+}
+
+// Divide divides a valid Txn, LargeTxn or atomic BatchWrite.
+func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Division {
+	d := &Division{request: r, whole: wholeOf(r)}
+	byShard := map[ident.ShardID]*Part{}
+	var home *Part
+	var homeHash partition.Hash
+	partOf := func(key []byte, written bool) *Part {
+		hash := partition.Of(key)
+		shard := shardOf(hash)
+		p := byShard[shard]
+		if p == nil {
+			txn := &kvpb.TxnRequest{NonAtomic: d.whole.Txn.NonAtomic}
+			p = &Part{Shard: shard, Hash: hash, Message: &kvpb.TxnPart{Txn: txn, Quiet: d.whole.Quiet, Batch: d.whole.Batch}}
+			byShard[shard] = p
+			d.Parts = append(d.Parts, p)
+		}
+		// The home's hash depends on the request alone, so every retry finds the session there.
+		if home == nil || written && !d.writes || written == d.writes && hash < homeHash {
+			home, homeHash, d.writes = p, hash, written
+		}
+		return p
+	}
+	for _, compare := range d.whole.Txn.Compare {
+		txn := partOf(compare.Key, false).Message.Txn
+		txn.Compare = append(txn.Compare, compare)
+	}
+	for _, succeeded := range [...]bool{true, false} {
+		for i, op := range branchOf(d.whole.Txn, succeeded) {
+			w := ofTxnOp(op)
+			partOf(w.Key, w.Op != command.Read).add(op, uint32(i), succeeded)
+		}
+	}
+	home.Hash = homeHash
+	at := slices.Index(d.Parts, home)
+	d.Parts[0], d.Parts[at] = home, d.Parts[0]
+	return d
+}
+
+func wholeOf(r *kvpb.Request) *kvpb.TxnPart {
+	if large := r.GetLargeTxn(); large != nil {
+		return &kvpb.TxnPart{Txn: large.Txn, Quiet: large.Quiet}
+	}
+	if txn := r.GetTxn(); txn != nil {
+		return &kvpb.TxnPart{Txn: txn}
+	}
+	txn := &kvpb.TxnRequest{}
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		txn.ThenOps = append(txn.ThenOps, &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: w}})
+	}
+	return &kvpb.TxnPart{Txn: txn, Batch: true}
+}
+
+func (p *Part) add(op *kvpb.TxnOp, position uint32, succeeded bool) {
+	txn := p.Message.Txn
+	if succeeded {
+		txn.ThenOps, p.then = append(txn.ThenOps, op), append(p.then, position)
+	} else {
+		txn.ElseOps, p.otherwise = append(txn.ElseOps, op), append(p.otherwise, position)
+	}
+}
+
+// positions returns the index in the whole branch of each of the part's operations.
+func (p *Part) positions(succeeded bool) []uint32 {
+	if succeeded {
+		return p.then
+	}
+	return p.otherwise
+}
+
+// Writes reports whether either branch has a write.
+func (d *Division) Writes() bool { return d.writes }
+
+// Prepare returns the part's TxnPrepare, without target and session.
+func (p *Part) Prepare(a *kvpb.TxnAttempt) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}}}
+}
+
+// Decide returns the TxnDecide, without target and session. All other parts must be Prepared.
+func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
+	d.attempt = AttemptOf(a).ID
+	m := &kvpb.TxnDecideRequest{Attempt: a, Part: d.Parts[0].Message}
+	for _, p := range d.Parts[1:] {
+		m.Participants = append(m.Participants, uint32(p.Hash))
+		if !p.Prepared.Held && !m.OthersFailed {
+			m.OthersFailed, m.FailedHash = true, p.Prepared.FailedHash
+		}
+	}
+	if !m.OthersFailed {
+		m.ThenOthers = d.othersMessage(true)
+	}
+	m.ElseOthers = d.othersMessage(false)
+	return &kvpb.Request{Call: &kvpb.Request_TxnDecide{TxnDecide: m}}
+}
+
+// othersFormat begins TxnOthers.results, which is thus never empty.
+const othersFormat = 1
+
+func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
+	b := d.others(succeeded)
+	returned := 0
+	for _, r := range b.Results {
+		returned += len(r.Previous.GetValue())
+	}
+	if b.TooLarge || returned > command.MaxTxnReturned {
+		returned = command.MaxTxnReturned + 1
+	}
+	m := &kvpb.TxnOthers{Refused: !b.Applied, ReturnedBytes: uint32(returned)}
+	if size := b.SizeVT(); d.writes && size < command.MaxOthersBytes {
+		m.Results = make([]byte, 1+size)
+		m.Results[0] = othersFormat
+		_, err := b.MarshalToSizedBufferVT(m.Results[1:])
+		invariant.NoError(err, "encode the results of parts")
+	}
+	return m
+}
+
+// others joins what a branch does in all parts but the home's. Its indexes are those of the whole
+// branch.
+func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
+	all := &kvpb.TxnBranch{Applied: true, FailedOp: effect.FailedElsewhere}
+	for _, p := range d.Parts[1:] {
+		b, positions := p.Prepared.GetElseBranch(), p.positions(succeeded)
+		if succeeded {
+			b = p.Prepared.GetThenBranch()
+		}
+		all.Applied = all.Applied && b.GetApplied()
+		all.TooLarge = all.TooLarge || b.GetTooLarge()
+		if !b.GetApplied() && int(b.GetFailedOp()) < len(positions) {
+			all.FailedOp = min(all.FailedOp, positions[b.GetFailedOp()])
+		}
+		reported := d.reported(positions, succeeded)
+		for i, r := range b.GetResults()[:min(len(reported), len(b.GetResults()))] {
+			r.Position = reported[i]
+			if i < len(p.Finished.GetVersions()) {
+				r.Version = p.Finished.Versions[i]
+			}
+			if r.Previous != nil && i < len(p.Finished.GetPreviousVersions()) {
+				r.Previous.Version = p.Finished.PreviousVersions[i]
+			}
+			all.Results = append(all.Results, r)
+		}
+	}
+	return all
+}
+
+// reported returns those positions whose operations have results.
+func (d *Division) reported(positions []uint32, succeeded bool) []uint32 {
+	if !d.whole.Quiet {
+		return positions
+	}
+	ops := branchOf(d.whole.Txn, succeeded)
+	return slices.DeleteFunc(slices.Clone(positions), func(at uint32) bool { return ops[at].GetGet() == nil })
+}
+
+// Finish returns the TxnFinish that carries out a decision in the part with a hash. Without a
+// decision it drops the part, which is safe only if no TxnDecide was sent (X10).
+func Finish(a *kvpb.TxnAttempt, hash partition.Hash, got *kvpb.TxnDecision) *kvpb.Request {
+	m := &kvpb.TxnFinishRequest{Attempt: a, Hash: uint32(hash), Commit: got.GetCommitted(), ElseBranch: got.GetElseBranch()}
+	return &kvpb.Request{Call: &kvpb.Request_TxnFinish{TxnFinish: m}}
+}
+
+// Abort returns a TxnAbort. The session is that of the TxnDecide, or nil.
+func Abort(a *kvpb.TxnAttempt, s *kvpb.Session) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_TxnAbort{TxnAbort: &kvpb.TxnAbortRequest{Attempt: a, Session: s}}}
+}

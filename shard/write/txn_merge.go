@@ -1,0 +1,165 @@
+package write
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+)
+
+// Response returns the response to the divided request. It is nil if the attempt was aborted without
+// a result, so that another one may follow.
+//
+// The outcome may be that of an earlier attempt, which was perhaps divided differently or not at
+// all (X10). Its results are then the stored ones alone.
+func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
+	outcome := got.GetOutcome()
+	switch {
+	case outcome != nil:
+	case got.GetCommitted() && d.whole.Quiet && !slices.ContainsFunc(branchOf(d.whole.Txn, !got.ElseBranch), isGet):
+		return d.wrap(&kvpb.TxnResponse{Succeeded: !got.ElseBranch, Applied: true}, 0)
+	case got.GetCommitted(), got.GetSessionExpired():
+		lost := refused(effect.SessionExpired, d.Parts[0].Shard)
+		lost.NowMs = got.NowMs
+		return kvpb.ErrorResponse(lost)
+	default:
+		return nil
+	}
+	if outcome.Home.GetTooLarge() {
+		return kvpb.ErrorResponse(refused(effect.TxnTooLarge, d.Parts[0].Shard))
+	}
+	txn, ok := d.merge(outcome)
+	if !ok {
+		return kvpb.ErrorResponse(invalid("the sequence of the session was used for a different request: give each write its own"))
+	}
+	return d.wrap(txn, outcome.FailedHash)
+}
+
+func isGet(op *kvpb.TxnOp) bool { return op.GetGet() != nil }
+
+// merge reports false if the outcome is not one of this transaction.
+func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
+	ops := branchOf(d.whole.Txn, outcome.Succeeded)
+	others, ok := d.othersOf(outcome)
+	if !ok {
+		return nil, false
+	}
+	results := make([]*kvpb.TxnResult, len(ops))
+	for _, r := range others.Results {
+		if int(r.Position) >= len(results) {
+			return nil, false
+		}
+		results[r.Position] = r
+	}
+	var atHome []uint32 // the positions that are left
+	for i, op := range ops {
+		if results[i] == nil && (!d.whole.Quiet || isGet(op)) {
+			atHome = append(atHome, uint32(i))
+		}
+	}
+	if len(atHome) != len(outcome.Home.GetResults()) {
+		return nil, false
+	}
+	for i, position := range atHome {
+		results[position] = outcome.Home.Results[i]
+	}
+	limitPrevious(results)
+
+	txn := &kvpb.TxnResponse{Succeeded: outcome.Succeeded, Applied: outcome.Home.GetApplied()}
+	if !txn.Applied {
+		txn.FailedOp = min(others.FailedOp, d.failedAtHome(outcome, atHome))
+	}
+	for i, r := range results {
+		if r == nil {
+			continue
+		}
+		if !txn.Applied {
+			r = d.rolledBack(ops[i], r, i == int(txn.FailedOp))
+		}
+		txn.Answers = append(txn.Answers, d.answer(ops[i], r))
+	}
+	return txn, true
+}
+
+// othersOf returns the results of the parts other than the home, in the attempt that had the outcome.
+func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, ok bool) {
+	others = &kvpb.TxnBranch{}
+	switch {
+	case len(outcome.Id) == 0:
+		others.FailedOp = effect.FailedElsewhere
+		return others, true
+	case bytes.Equal(outcome.Id, d.attempt[:]):
+		return d.others(outcome.Succeeded), true
+	}
+	encoded, ok := bytes.CutPrefix(outcome.Others, []byte{othersFormat})
+	return others, ok && others.UnmarshalVT(encoded) == nil
+}
+
+// failedAtHome returns the position of the home's write that caused a rollback, if there is one.
+func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
+	failed := outcome.Home.GetFailedOp()
+	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {
+		return failed
+	}
+	if d.whole.Quiet {
+		// Writes have no stored positions. These are the same unless the home has split since.
+		atHome = d.Parts[0].positions(outcome.Succeeded)
+	}
+	if int(failed) >= len(atHome) {
+		return 0
+	}
+	return atHome[failed]
+}
+
+// rolledBack returns the result that an operation has if its branch is rolled back, perhaps by
+// another part (T3).
+func (d *Division) rolledBack(op *kvpb.TxnOp, r *kvpb.TxnResult, failedFirst bool) *kvpb.TxnResult {
+	switch {
+	case d.whole.Batch && r.GetApplied():
+		return &kvpb.TxnResult{Existed: r.Existed}
+	case r.GetUnchanged() != nil:
+		return r.Unchanged
+	case d.whole.Batch, failedFirst, isGet(op):
+		return r
+	}
+	return &kvpb.TxnResult{}
+}
+
+func (d *Division) answer(op *kvpb.TxnOp, r *kvpb.TxnResult) *kvpb.TxnAnswer {
+	w := ofTxnOp(op)
+	switch {
+	case r.Refusal != 0:
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: refused(effect.Refusal(r.Refusal), d.Parts[0].Shard)}}
+	case w.Op == command.Read && r.Previous.GetValueOmitted():
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_BUSY, "the router had no memory for the value")}}
+	case w.Op == command.Read:
+		got := ReadResponse(&effect.Outcome{Existed: r.Existed, Version: r.Version, Expiry: r.ExpiryMs, Length: uint32(r.Number)}, r.TimeMs)
+		got.Value = r.Previous.GetValue()
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
+	}
+	result := Result{Op: w.Op, Applied: r.Applied, Existed: r.Existed, Version: r.Version, ExpiryMs: r.ExpiryMs, Number: r.Number, Text: string(r.Text)}
+	if was := r.Previous; was != nil {
+		result.Previous = &kvpb.Record{Key: w.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.ExpiryMs, ValueOmitted: was.ValueOmitted}
+	}
+	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: result.BatchItem()}}
+}
+
+// wrap gives the response the kind of the request.
+func (d *Division) wrap(txn *kvpb.TxnResponse, failedHash uint32) *kvpb.Response {
+	switch {
+	case d.request.GetLargeTxn() != nil:
+		return &kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: txn, FailedHash: failedHash}}}
+	case !d.whole.Batch:
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: txn}}
+	}
+	batch := &kvpb.BatchWriteResponse{Applied: txn.Applied, Answers: make([]*kvpb.WriteAnswer, len(txn.Answers))}
+	for i, a := range txn.Answers {
+		batch.Answers[i] = a.GetWrite()
+		if why := a.GetError(); why != nil {
+			batch.Answers[i] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: why}}
+		}
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: batch}}
+}
