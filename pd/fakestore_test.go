@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,8 @@ type fakeStore struct {
 	// of as gone.
 	groups    *fakeGroups
 	discarded []uint64
+
+	txnSyncOff atomic.Bool // as last instructed
 }
 
 // startStore registers a store and has it report until the test ends or stop
@@ -139,6 +142,7 @@ func (s *fakeStore) report(full bool) *pdpb.StoreReport {
 func (s *fakeStore) obey(resp *pdpb.Orders) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.txnSyncOff.Store(resp.TxnSyncOff)
 	if resp.StoresVersion > s.version {
 		s.version, s.stores = resp.StoresVersion, resp.Stores
 	}

@@ -129,6 +129,7 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = v.Instructions(h.session)
 		resp.Level = uint32(v.Level())
+		resp.TxnSyncOff = v.TxnSyncOff()
 		if version, stores := v.Stores(); version > known {
 			resp.StoresVersion, resp.Stores = version, stores
 		}

@@ -21,6 +21,7 @@ type metrics struct {
 	pass                                    prometheus.Histogram
 	watchers                                prometheus.Gauge
 	splits                                  *splitMetrics
+	txns                                    txnMetrics
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
 }
@@ -39,6 +40,7 @@ func newMetrics(s *Server) *metrics {
 		formed:  counter("formed_shards_total", "Shards whose first generation was formed."),
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
 		splits:  newSplitMetrics(),
+		txns:    newTxnMetrics(),
 		refused: counter("access_refusals_total", "Calls refused for lack of credentials or rights."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
@@ -87,6 +89,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.splits.running
 	ch <- m.splits.remaining
 	ch <- m.splits.notices
+	m.txns.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -119,6 +122,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.actions, actionRequired(status))
 	ch <- gauge(m.warnings, len(status.Warnings))
 	m.splits.collectGauges(ch, t, status)
+	m.txns.collect(ch, t)
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}

@@ -262,7 +262,7 @@ func (c *coordinator) logEnd(r operation.Record) {
 func (c *coordinator) input() schedule.Input {
 	return schedule.Input{
 		Snapshot:   c.placing.snapshot,
-		Rules:      c.placing.rules,
+		Rules:      c.rules(),
 		Controller: c.placing.controller,
 		Paused:     func(name string) bool { return c.paused(everything) || c.paused(name) },
 		Requests:   c.adminRequests(),

@@ -25,8 +25,8 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 		for _, s := range placement.Settings() {
 			resp.Settings = append(resp.Settings, &pdpb.Setting{
 				Name: s.Name, About: s.About,
-				Value:        s.Value(c.placing.rules),
-				DefaultValue: s.Value(placement.Rules{}.WithDefaults()),
+				Value:        s.Value(c.rules()),
+				DefaultValue: s.Value(placement.Rules{}.WithDefaults().For(c.placing.snapshot)),
 			})
 		}
 		return nil
@@ -38,10 +38,10 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	resp := &pdpb.SetConfigResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		if err := checkConfirmed(req); err != nil {
+		if err := c.checkConfirmed(req); err != nil {
 			return err
 		}
-		before := c.placing.rules
+		before := c.rules()
 		err := c.updateConfig(ctx, func(s *pdpb.Steering) (err error) {
 			s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)
 			if err != nil {
@@ -59,13 +59,31 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 	return resp, err
 }
 
+// rules returns the rules in effect.
+func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.snapshot) }
+
+// checkConfirmed refuses a risky change from a client that has not shown its consequence.
+func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
+	var consequence string
+	switch {
+	case req.Name == placement.SplitAutoSetting && req.Value == "on" && c.placing.snapshot.SplitHazard != "":
+		consequence = pdpb.SplitConsequence
+	case req.Name == placement.TxnSyncSetting && req.Value == "off":
+		consequence = pdpb.TxnSyncConsequence
+	}
+	if consequence == "" || req.Confirmed {
+		return nil
+	}
+	return meta.Refuse("%s=%s needs a confirmation, which the miructl of this release asks for. %s", req.Name, req.Value, consequence)
+}
+
 // describeChange confirms a changed setting and says if shards now survive less.
 func (c *coordinator) describeChange(name string, before placement.Rules) []string {
 	s, known := placement.Lookup(name)
 	if !known {
 		return []string{name + " is removed"}
 	}
-	after := c.placing.rules
+	after := c.rules()
 	lines := []string{fmt.Sprintf("%s is now %s (was %s)", name, cmp.Or(s.Value(after), "empty"), cmp.Or(s.Value(before), "empty"))}
 	if after.Replicas < before.Replicas {
 		lines = append(lines, survival(after.Replicas))
@@ -99,7 +117,8 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 	if err != nil {
 		return in, meta.Refuse("%v", err)
 	}
-	in.Rules, _ = placement.RulesOf(settings)
+	rules, _ := placement.RulesOf(settings)
+	in.Rules = rules.For(in.Snapshot)
 	c.withView(func(v *cluster.View) { // which stores count as lost follows from settings too
 		c.applyRules(v, settings)
 		in.Snapshot = v.Snapshot(in.Snapshot.At)
@@ -154,6 +173,7 @@ func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	v.SetDownAfter(rules.DownAfter)
 	v.SetReplicas(replicas)
 	v.SetRaiseAfter(rules.RaiseAfter)
+	v.SetTxnSync(!rules.TxnSyncOff)
 	v.SetSplitLimits(cluster.SplitLimits{DiskStop: rules.DiskStop, StoreReplicas: rules.StoreReplicas})
 }
 

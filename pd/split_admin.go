@@ -19,14 +19,19 @@ import (
 
 // SplitShard implements pdpb.PlacementServer.
 func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
-	resp := &pdpb.SplitShardResponse{Consequence: pdpb.SplitConsequence}
+	resp := &pdpb.SplitShardResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
 		if c.stale { // an earlier try may have been written
 			if err := c.loadRecords(ctx); err != nil {
 				return err
 			}
 		}
-		record, err := c.splitOnRequest(ctx, req)
+		var breaks bool
+		c.withView(func(v *cluster.View) { breaks = v.SplitBreaksPrograms(ident.ShardID(req.Shard)) })
+		if breaks {
+			resp.Consequence = pdpb.SplitConsequence
+		}
+		record, err := c.splitOnRequest(ctx, req, breaks)
 		if err != nil {
 			return err
 		}
@@ -37,7 +42,7 @@ func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*p
 }
 
 // splitOnRequest returns the parent's record with the split that the request has begun, or would.
-func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest) (record *metapb.Shard, err error) {
+func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest, needsConfirmation bool) (record *metapb.Shard, err error) {
 	id, now := ident.ShardID(req.Shard), time.Now()
 	if was := c.shards[id].Shard; req.Nonce != 0 && was.GetSplit().GetNonce() == req.Nonce {
 		return was, nil // a retry after a lost response
@@ -50,7 +55,7 @@ func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRe
 	case req.DryRun:
 		c.withView(func(v *cluster.View) { record = v.BeginSplit(id, 0, origin, now).Parent })
 		return record, nil
-	case !req.Confirmed:
+	case needsConfirmation && !req.Confirmed:
 		return nil, meta.Refuse("the split of shard %v needs a confirmation. %s", id, pdpb.SplitConsequence)
 	}
 	return c.beginSplit(ctx, id, origin)

@@ -7,7 +7,6 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/operation"
-	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -21,15 +20,6 @@ func (c *coordinator) splitAutomatically(ctx context.Context) error {
 		if err != nil && !errors.As(err, new(meta.Refusal)) { // a report came in between: the next pass decides again
 			return err
 		}
-	}
-	return nil
-}
-
-// checkConfirmed refuses to turn automatic splits on for a client that has not shown the
-// consequence (S28).
-func checkConfirmed(req *pdpb.SetConfigRequest) error {
-	if req.Name == placement.SplitAutoSetting && req.Value == "on" && !req.Confirmed {
-		return meta.Refuse("split.auto=on needs a confirmation, which the miructl of this release asks for. %s", pdpb.SplitConsequence)
 	}
 	return nil
 }

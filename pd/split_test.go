@@ -21,7 +21,7 @@ func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T)
 	drivers := []string{a.Addr(), b.Addr()}
 	for i := range 3 {
 		s := newFakeStore(t, drivers, fmt.Sprint("dir-", i)) // it ignores the split, which stays at its first step
-		s.identity.NewestLevel = uint32(level.Newest)
+		s.identity.NewestLevel = uint32(level.Watch)         // below transactions, a split needs a confirmation
 		s.run()
 	}
 	c := open(t, drivers...)

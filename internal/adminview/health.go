@@ -35,6 +35,7 @@ type Issue struct {
 	Store     uint64 `json:"store,omitempty"`
 	FromStore uint64 `json:"from_store,omitempty"`
 	Router    string `json:"router,omitempty"`
+	Shard     uint64 `json:"shard,omitempty"`
 }
 
 // HealthOf judges a cluster by its status.
@@ -70,7 +71,7 @@ func (h Health) Title() string {
 func issuesOf(findings []*pdpb.Finding) []Issue {
 	all := []Issue{}
 	for _, f := range findings {
-		all = append(all, Issue{f.What, f.Todo, f.Outage, f.Kind, f.Store, f.FromStore, f.Router})
+		all = append(all, Issue{f.What, f.Todo, f.Outage, f.Kind, f.Store, f.FromStore, f.Router, f.Shard})
 	}
 	return all
 }

@@ -143,6 +143,9 @@ func (m Impact) Explain(issues []Issue) []Explanation {
 func (m Impact) explain(issue Issue) Explanation {
 	e := Explanation{Issue: issue}
 	switch {
+	case issue.Kind == pdpb.FindingTxnStuck:
+		e.Clients = "Requests for the locked keys wait, and fail at their deadline. Shards with such keys cannot split, and no backup of one moment can begin."
+		e.Advice = "The locks then end by themselves, and the transaction is applied in all its shards or in none."
 	case issue.Outage:
 		e.Clients = "Requests for the keys of these shards wait, and fail at their deadline."
 	case issue.Kind == pdpb.FindingStoreMissing:

@@ -78,6 +78,11 @@ func (p Placement) ForgetRouter(ctx context.Context, addr string) error {
 	return err
 }
 
+// ListTransactions lists the open transactions of each shard.
+func (p Placement) ListTransactions(ctx context.Context) (*pdpb.ListTransactionsResponse, error) {
+	return placement(ctx, p, "list transactions", pdpb.PlacementClient.ListTransactions, &pdpb.ListTransactionsRequest{})
+}
+
 // ListSchedulers lists the schedulers.
 func (p Placement) ListSchedulers(ctx context.Context) (*pdpb.ListSchedulersResponse, error) {
 	return placement(ctx, p, "list schedulers", pdpb.PlacementClient.ListSchedulers, &pdpb.ListSchedulersRequest{})

@@ -22,6 +22,7 @@ type Issue struct {
 	Kind             string
 	Store, FromStore ident.StoreID
 	Router           string
+	Shard            ident.ShardID
 }
 
 // String is the whole issue in one line.
@@ -58,7 +59,7 @@ func AddIssues(status *pdpb.ClusterStatusResponse, issues []Issue) {
 		}
 		*list = append(*list, &pdpb.Finding{
 			What: issue.What, Todo: issue.Todo, Outage: issue.Outage,
-			Kind: issue.Kind, Store: uint64(issue.Store), FromStore: uint64(issue.FromStore), Router: issue.Router,
+			Kind: issue.Kind, Store: uint64(issue.Store), FromStore: uint64(issue.FromStore), Router: issue.Router, Shard: uint64(issue.Shard),
 		})
 	}
 	slices.SortStableFunc(status.Details, func(a, b *pdpb.Finding) int { return rank(a) - rank(b) })

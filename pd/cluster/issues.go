@@ -28,6 +28,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findUnheard(now)...)
 	all = append(all, v.findAhead()...)
 	all = append(all, v.findLeaderless(now)...)
+	all = append(all, v.findStuckTransactions(now)...)
 	all = append(all, v.findOrphans(now)...)
 	all = append(all, v.findLosses(now)...)
 	all = append(all, v.findSplits(now)...)

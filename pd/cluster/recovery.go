@@ -30,6 +30,9 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 		if len(missing) > 0 {
 			f.Loss += fmt.Sprintf(": what only %s had applied", storesInWords(missing))
 		}
+		if v.hasTransactions() {
+			f.Loss += halfTransactions
+		}
 	}
 	return choice{f, why}
 }
@@ -99,6 +102,9 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	}
 	if len(absent) > 0 {
 		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", storesInWords(absent)))
+	}
+	if len(r.Loss) > 0 && v.hasTransactions() {
+		r.Loss = append(r.Loss, "half of a transaction over several shards: this shard's writes, or those that other shards have yet to apply")
 	}
 	if len(dead) > 0 {
 		r.Loss = append(r.Loss, fmt.Sprintf("%s: banned from the cluster for ever, with everything of every shard on it", storesInWords(dead)))

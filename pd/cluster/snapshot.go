@@ -24,6 +24,8 @@ type Snapshot struct {
 	Shards []ShardInfo
 	// BrokenLinks is usually empty.
 	BrokenLinks BrokenLinks
+	// SplitHazard says why a split can break programs; empty if it cannot (S28).
+	SplitHazard string
 
 	// place is each store's index in Stores plus one, by id: ids are given from
 	// one upwards, so there are few gaps.

@@ -24,6 +24,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	v.updateMedianWrite()
 	snap := Snapshot{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
 	snap.Settled = snap.Obstacle == ""
+	snap.SplitHazard = v.splitHazard()
 	for _, s := range v.sortedStores() {
 		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -15,6 +16,8 @@ type SplitInfo struct {
 	Hashes uint64
 	// Running: its stores are copying it, or it is about to end.
 	Running bool
+	// LacksTransactions: it has not reached the level of transactions over several shards.
+	LacksTransactions bool
 	// Failures counts the void attempts to split it. The other three describe the latest.
 	Failures int
 	FailedAt time.Time
@@ -28,6 +31,7 @@ type SplitInfo struct {
 func (v *View) splitInfo(sh *shard) SplitInfo {
 	hashes, split := sh.record.GetRange(), sh.record.GetSplit()
 	info := SplitInfo{Hashes: uint64(hashes.GetLast()-hashes.GetFirst()) + 1, Running: split.Pending()}
+	info.LacksTransactions = v.shardLevel(sh) < level.Transactions
 	if split.GetState() == metapb.SplitState_SPLIT_STATE_VOID {
 		info.Failures = int(split.Attempt)
 		info.FailedAt = time.UnixMilli(split.EndedMs)

@@ -31,7 +31,7 @@ func TestAChildIsComparedWithTheRestOfItsParentsRange(t *testing.T) {
 	w.report(1, false, r)
 	w.splitAtOnce(1, 3, 950, 50)
 	w.splitAtOnce(4, 5, 30, 40)
-	want := SplitInfo{Hashes: 1 << 30, ParentBytes: 1000, SiblingBytes: 70}
+	want := SplitInfo{LacksTransactions: true, Hashes: 1 << 30, ParentBytes: 1000, SiblingBytes: 70}
 	if got := w.Snapshot(w.now).Shard(3).Split; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

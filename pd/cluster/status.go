@@ -194,7 +194,7 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 		for _, s := range reporting[sh.id()] {
 			status.Replicas = append(status.Replicas, &pdpb.ReplicaStatus{
 				Store:     s.record.Id,
-				Report:    s.replicas[sh.id()],
+				Report:    withoutTransactions(s.replicas[sh.id()]),
 				Connected: v.connected(s, now),
 			})
 		}

@@ -65,6 +65,8 @@ type View struct {
 	downAfter time.Duration
 	// replicas is the configured number of voters per shard, zero for the default.
 	replicas int
+	// txnSyncOff: the setting txn.sync is off.
+	txnSyncOff bool
 
 	stores map[ident.StoreID]*store
 	// shards are those that serve, dormant the others. Splits are the parents, in either, of the
@@ -144,6 +146,7 @@ type shard struct {
 	// and lastSeal when it heard of the last seal of the current attempt.
 	sealingSince, lastSeal time.Time
 	traffic                traffic
+	contention             contention
 	// away is since when each member has been missing from its connected store.
 	away map[ident.PeerID]time.Time
 	// end is the newest proof that the shard has ended in a split.

@@ -55,9 +55,12 @@ type Rules struct {
 	// is raised. Default 1 h: the time in which an upgrade can be rolled back.
 	RaiseAfter time.Duration
 
-	// SplitAuto lets the scheduler split shards. Default off: a split separates keys that
-	// an atomic batch may rely on sharing a shard (S28).
-	SplitAuto bool
+	// TxnSyncOff lets stores answer the steps of transactions over several shards without a sync.
+	TxnSyncOff bool
+
+	// SplitAuto lets the scheduler split shards. Unless SplitAutoSet says that an administrator has
+	// chosen it, it depends on the cluster: see For.
+	SplitAuto, SplitAutoSet bool
 	// SplitBytes is the size above which a shard splits. Default 8 GiB: about two minutes of a
 	// snapshot at its default rate.
 	SplitBytes uint64
@@ -96,6 +99,15 @@ func (r Rules) WithDefaults() Rules {
 	r.SplitSpreadRate = cmp.Or(r.SplitSpreadRate, 5000)
 	r.SplitMaxReplicas = cmp.Or(r.SplitMaxReplicas, 32)
 	r.SplitWindow = cmp.Or(r.SplitWindow, 10*time.Minute)
+	return r
+}
+
+// For fills in the default that depends on the cluster: shards split automatically as soon as that
+// breaks no program (S28).
+func (r Rules) For(snap *cluster.Snapshot) Rules {
+	if !r.SplitAutoSet {
+		r.SplitAuto = snap.SplitHazard == ""
+	}
 	return r
 }
 

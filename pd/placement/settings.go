@@ -18,18 +18,27 @@ const (
 	IsolationSetting = "placement.isolation"
 )
 
-// SplitAutoSetting turns automatic splits on. That needs a confirmation (S28).
-const SplitAutoSetting = "split.auto"
+// Names of the other settings whose change may need a confirmation.
+const (
+	SplitAutoSetting = "split.auto"
+	TxnSyncSetting   = "txn.sync"
+)
 
 const replicasHint = "give an odd number from 1 to 7"
 
-var errUnknown = errors.New("this release has no such setting")
+var (
+	errUnknown    = errors.New("this release has no such setting")
+	errNotOnOrOff = errors.New("give on or off")
+)
 
 // Setting is one rule by its name, as users read and set it.
 type Setting struct {
 	Name, About string
 	field       func(*Rules) any
 }
+
+// inverted is a rule that is true while its setting is off, so that the default is the zero value.
+type inverted struct{ off *bool }
 
 // Settings lists the rules that can be set.
 func Settings() []Setting {
@@ -49,6 +58,7 @@ func Settings() []Setting {
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
+		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any { return inverted{&r.TxnSyncOff} }},
 		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},
 		{"split.bytes", "size above which a shard splits", func(r *Rules) any { return &r.SplitBytes }},
 		{"split.spread-bytes", "size from which a shard splits if there are fewer than four per store", func(r *Rules) any { return &r.SplitSpreadBytes }},
@@ -64,10 +74,9 @@ func (s Setting) Value(r Rules) string {
 	case *int:
 		return strconv.Itoa(*v)
 	case *bool:
-		if *v {
-			return "on"
-		}
-		return "off"
+		return onOrOff(*v)
+	case inverted:
+		return onOrOff(!*v.off)
 	case *uint64:
 		return exactSize(*v)
 	case *float64:
@@ -80,6 +89,13 @@ func (s Setting) Value(r Rules) string {
 		return *v
 	}
 	panic(fmt.Sprintf("placement: the setting %s has a type that cannot be set", s.Name))
+}
+
+func onOrOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 // exactSize writes a size in the largest unit that divides it.
@@ -117,6 +133,7 @@ func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 			delete(ignored, s.Name)
 		}
 	}
+	r.SplitAutoSet = values[SplitAutoSetting] != "" && ignored[SplitAutoSetting] == nil
 	return r, ignored
 }
 
@@ -175,9 +192,14 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 		hint = "a whole number"
 	case *bool:
 		if value != "on" && value != "off" {
-			return r, errors.New("give on or off")
+			return r, errNotOnOrOff
 		}
 		*v = value == "on"
+	case inverted:
+		if value != "on" && value != "off" {
+			return r, errNotOnOrOff
+		}
+		*v.off = value == "off"
 	case *uint64:
 		*v, err = input.Size(value)
 		hint = "a size"

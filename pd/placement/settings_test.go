@@ -15,7 +15,7 @@ func TestSettingsRoundTrip(t *testing.T) {
 		values[s.Name] = s.Value(Rules{}.WithDefaults())
 	}
 	r, ignored := RulesOf(values)
-	if len(ignored) > 0 || !reflect.DeepEqual(r, Rules{}.WithDefaults()) {
+	if len(ignored) > 0 || !reflect.DeepEqual(r, Rules{SplitAutoSet: true}.WithDefaults()) {
 		t.Errorf("the defaults came back as %+v, %v", r, ignored)
 	}
 	r, ignored = RulesOf(map[string]string{"placement.replicas": "5", "store.down-after": "20s", "placement.labels": "dc, host"})

@@ -196,6 +196,9 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if sh.Split.Diverged {
 		return "the copies of its last attempt differed, so only `miructl shard split` tries again"
 	}
+	if sh.Split.LacksTransactions && !sp.Rules.SplitAutoSet {
+		return "it has not reached the cluster's feature level, so a split could still break atomic batches and MSETNX"
+	}
 	if left := sp.backoff(sh); left > 0 {
 		return fmt.Sprintf("attempt %d was given up (%s), and the next is due in %v", sh.Split.Failures, sh.Split.Failure, left.Round(time.Second))
 	}

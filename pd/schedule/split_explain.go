@@ -20,7 +20,7 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 		return
 	}
 	sp := newSplitter(ps)
-	sp.sayIfOff()
+	sp.saySetting()
 	reason, due := sp.reason(sh)
 	if !due {
 		ps.say("no split to spread: %s", sp.whyNotSpread(sh))
@@ -33,10 +33,21 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-func (sp *splitter) sayIfOff() {
-	if !sp.Rules.SplitAuto {
-		sp.say("split.auto is off, because a split can break atomic batches and MSETNX over several tags")
+// saySetting explains split.auto, unless an administrator has turned it on.
+func (sp *splitter) saySetting() {
+	switch {
+	case !sp.Rules.SplitAuto:
+		sp.say("%s", sp.whyOff())
+	case !sp.Rules.SplitAutoSet:
+		sp.say("split.auto is on by default: the cluster and all routers have transactions over several shards, so a split breaks no program")
 	}
+}
+
+func (sp *splitter) whyOff() string {
+	if sp.Rules.SplitAutoSet || sp.SplitHazard == "" {
+		return "split.auto is off"
+	}
+	return "split.auto is off by default while " + sp.SplitHazard + ", because a split can break atomic batches and MSETNX over several tags"
 }
 
 func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
@@ -77,7 +88,7 @@ func (sp *splitter) anyObstacle(sh *cluster.ShardInfo, reason splitReason) strin
 
 func explainSplitOf(ps *pass, at int) {
 	sp := newSplitter(ps)
-	sp.sayIfOff()
+	sp.saySetting()
 	if v := ps.StoreSplitVerdict(&cluster.ShardInfo{}, at); v.Filter != "" {
 		ps.say("its shards do not split now: %s", v.Why)
 		return
@@ -129,7 +140,7 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	case lopsided(sh) && !sp.spreads(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags")
 	case !sp.Rules.SplitAuto:
-		return notice(pdpb.NoticeSplitOff, "split.auto is off", "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
+		return notice(pdpb.NoticeSplitOff, sp.whyOff(), "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
 	case full:
 		return notice(pdpb.NoticeSplitNeedsStores, fmt.Sprintf("store %v has no room (%s)", room.Store, room.Why), "add stores")
 	case sp.scanObstacle() != "":

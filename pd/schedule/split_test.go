@@ -138,6 +138,7 @@ func TestALargeShardSplitsUnlessSomethingStandsAgainstIt(t *testing.T) {
 			"store 3: its disk of 35 GiB would be 86 % full", pdpb.NoticeSplitNeedsStores,
 		},
 		"a refusal":        {func(m *model) { m.refusal = errors.New("the level is 3") }, "the level is 3", ""},
+		"a lower level":    {func(m *model) { m.shards[0].Split.LacksTransactions = true }, "has not reached the cluster's feature level", ""},
 		"differing copies": {func(m *model) { m.shards[0].Split.Diverged = true }, "copies of its last attempt differed", ""},
 	} {
 		m := oneLarge()

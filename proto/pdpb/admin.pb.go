@@ -1988,7 +1988,8 @@ type SetConfigRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Empty: the default.
 	Value string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// Accepts what splits mean for applications. Without it, split.auto cannot be turned on.
+	// Accepts the risk of turning txn.sync off, or split.auto on below feature level 6. Without it,
+	// these changes are refused.
 	Confirmed     bool `protobuf:"varint,80,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2483,6 +2484,227 @@ func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
+type ListTransactionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTransactionsRequest) Reset() {
+	*x = ListTransactionsRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTransactionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTransactionsRequest) ProtoMessage() {}
+
+func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
+func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+}
+
+type ListTransactionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shards that have open transactions or recent conflicts, by their leaders' last reports.
+	Shards []*ShardTransactions `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	// The shards without a leader, whose transactions are unknown.
+	Leaderless    []uint64 `protobuf:"varint,2,rep,packed,name=leaderless,proto3" json:"leaderless,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTransactionsResponse) Reset() {
+	*x = ListTransactionsResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTransactionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTransactionsResponse) ProtoMessage() {}
+
+func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
+func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ListTransactionsResponse) GetLeaderless() []uint64 {
+	if x != nil {
+		return x.Leaderless
+	}
+	return nil
+}
+
+// ShardTransactions is a shard's part in transactions over several shards.
+type ShardTransactions struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Shard       uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	LeaderStore uint64                 `protobuf:"varint,2,opt,name=leader_store,json=leaderStore,proto3" json:"leader_store,omitempty"`
+	// The transactions that hold locks here, and the size of their stored commands.
+	Open      uint32 `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`
+	OpenBytes uint64 `protobuf:"varint,4,opt,name=open_bytes,json=openBytes,proto3" json:"open_bytes,omitempty"`
+	// Of the oldest of them: its age, and the shard that decides it.
+	OldestAgeMs     uint64 `protobuf:"varint,5,opt,name=oldest_age_ms,json=oldestAgeMs,proto3" json:"oldest_age_ms,omitempty"`
+	OldestHomeShard uint64 `protobuf:"varint,6,opt,name=oldest_home_shard,json=oldestHomeShard,proto3" json:"oldest_home_shard,omitempty"`
+	// Why the oldest does not end, and the remedy; empty unless it is stuck.
+	Stuck string `protobuf:"bytes,7,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	// Commits that this shard has decided, and keeps until all other shards have applied them.
+	Decisions uint32 `protobuf:"varint,8,opt,name=decisions,proto3" json:"decisions,omitempty"`
+	// The requests that wait for a lock now.
+	Waiting uint32 `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Steps of transactions that met a lock and were refused, and other requests that waited for one.
+	ConflictsPerSecond float64 `protobuf:"fixed64,10,opt,name=conflicts_per_second,json=conflictsPerSecond,proto3" json:"conflicts_per_second,omitempty"`
+	LockWaitsPerSecond float64 `protobuf:"fixed64,11,opt,name=lock_waits_per_second,json=lockWaitsPerSecond,proto3" json:"lock_waits_per_second,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *ShardTransactions) Reset() {
+	*x = ShardTransactions{}
+	mi := &file_pdpb_admin_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardTransactions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardTransactions) ProtoMessage() {}
+
+func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
+func (*ShardTransactions) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ShardTransactions) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetLeaderStore() uint64 {
+	if x != nil {
+		return x.LeaderStore
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetOpen() uint32 {
+	if x != nil {
+		return x.Open
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetOpenBytes() uint64 {
+	if x != nil {
+		return x.OpenBytes
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetOldestAgeMs() uint64 {
+	if x != nil {
+		return x.OldestAgeMs
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetOldestHomeShard() uint64 {
+	if x != nil {
+		return x.OldestHomeShard
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetStuck() string {
+	if x != nil {
+		return x.Stuck
+	}
+	return ""
+}
+
+func (x *ShardTransactions) GetDecisions() uint32 {
+	if x != nil {
+		return x.Decisions
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetWaiting() uint32 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetConflictsPerSecond() float64 {
+	if x != nil {
+		return x.ConflictsPerSecond
+	}
+	return 0
+}
+
+func (x *ShardTransactions) GetLockWaitsPerSecond() float64 {
+	if x != nil {
+		return x.LockWaitsPerSecond
+	}
+	return 0
+}
+
 var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
@@ -2653,7 +2875,27 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x13ReleaseStopResponse\")\n" +
 	"\x13ForgetRouterRequest\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\"\x16\n" +
-	"\x14ForgetRouterResponse*\xa6\x01\n" +
+	"\x14ForgetRouterResponse\"\x19\n" +
+	"\x17ListTransactionsRequest\"t\n" +
+	"\x18ListTransactionsResponse\x128\n" +
+	"\x06shards\x18\x01 \x03(\v2 .miruvor.pd.v1.ShardTransactionsR\x06shards\x12\x1e\n" +
+	"\n" +
+	"leaderless\x18\x02 \x03(\x04R\n" +
+	"leaderless\"\x82\x03\n" +
+	"\x11ShardTransactions\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12!\n" +
+	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
+	"\x04open\x18\x03 \x01(\rR\x04open\x12\x1d\n" +
+	"\n" +
+	"open_bytes\x18\x04 \x01(\x04R\topenBytes\x12\"\n" +
+	"\roldest_age_ms\x18\x05 \x01(\x04R\voldestAgeMs\x12*\n" +
+	"\x11oldest_home_shard\x18\x06 \x01(\x04R\x0foldestHomeShard\x12\x14\n" +
+	"\x05stuck\x18\a \x01(\tR\x05stuck\x12\x1c\n" +
+	"\tdecisions\x18\b \x01(\rR\tdecisions\x12\x18\n" +
+	"\awaiting\x18\t \x01(\rR\awaiting\x120\n" +
+	"\x14conflicts_per_second\x18\n" +
+	" \x01(\x01R\x12conflictsPerSecond\x121\n" +
+	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xa6\x01\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +
@@ -2666,7 +2908,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\x86\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xeb\n" +
 	"\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
@@ -2686,7 +2928,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"RaiseLevel\x12 .miruvor.pd.v1.RaiseLevelRequest\x1a!.miruvor.pd.v1.RaiseLevelResponse\x12N\n" +
 	"\tGrantStop\x12\x1f.miruvor.pd.v1.GrantStopRequest\x1a .miruvor.pd.v1.GrantStopResponse\x12T\n" +
 	"\vReleaseStop\x12!.miruvor.pd.v1.ReleaseStopRequest\x1a\".miruvor.pd.v1.ReleaseStopResponse\x12W\n" +
-	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
+	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12c\n" +
+	"\x10ListTransactions\x12&.miruvor.pd.v1.ListTransactionsRequest\x1a'.miruvor.pd.v1.ListTransactionsResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
 	file_pdpb_admin_proto_rawDescOnce sync.Once
@@ -2701,57 +2944,60 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_pdpb_admin_proto_goTypes = []any{
-	(StoreAction)(0),               // 0: miruvor.pd.v1.StoreAction
-	(ShardAction)(0),               // 1: miruvor.pd.v1.ShardAction
-	(*SteerStoreRequest)(nil),      // 2: miruvor.pd.v1.SteerStoreRequest
-	(*SteerStoreResponse)(nil),     // 3: miruvor.pd.v1.SteerStoreResponse
-	(*ChangeShardRequest)(nil),     // 4: miruvor.pd.v1.ChangeShardRequest
-	(*ChangeShardResponse)(nil),    // 5: miruvor.pd.v1.ChangeShardResponse
-	(*SplitShardRequest)(nil),      // 6: miruvor.pd.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),     // 7: miruvor.pd.v1.SplitShardResponse
-	(*PlanBalanceRequest)(nil),     // 8: miruvor.pd.v1.PlanBalanceRequest
-	(*PlanBalanceResponse)(nil),    // 9: miruvor.pd.v1.PlanBalanceResponse
-	(*PlannedMove)(nil),            // 10: miruvor.pd.v1.PlannedMove
-	(*StoreLoad)(nil),              // 11: miruvor.pd.v1.StoreLoad
-	(*Operator)(nil),               // 12: miruvor.pd.v1.Operator
-	(*ListOperatorsRequest)(nil),   // 13: miruvor.pd.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),  // 14: miruvor.pd.v1.ListOperatorsResponse
-	(*Wish)(nil),                   // 15: miruvor.pd.v1.Wish
-	(*Drain)(nil),                  // 16: miruvor.pd.v1.Drain
-	(*CancelOperatorRequest)(nil),  // 17: miruvor.pd.v1.CancelOperatorRequest
-	(*CancelOperatorResponse)(nil), // 18: miruvor.pd.v1.CancelOperatorResponse
-	(*ListSchedulersRequest)(nil),  // 19: miruvor.pd.v1.ListSchedulersRequest
-	(*ListSchedulersResponse)(nil), // 20: miruvor.pd.v1.ListSchedulersResponse
-	(*Scheduler)(nil),              // 21: miruvor.pd.v1.Scheduler
-	(*SteerSchedulerRequest)(nil),  // 22: miruvor.pd.v1.SteerSchedulerRequest
-	(*SteerSchedulerResponse)(nil), // 23: miruvor.pd.v1.SteerSchedulerResponse
-	(*WhyRequest)(nil),             // 24: miruvor.pd.v1.WhyRequest
-	(*WhyResponse)(nil),            // 25: miruvor.pd.v1.WhyResponse
-	(*Remark)(nil),                 // 26: miruvor.pd.v1.Remark
-	(*Verdict)(nil),                // 27: miruvor.pd.v1.Verdict
-	(*GetConfigRequest)(nil),       // 28: miruvor.pd.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),      // 29: miruvor.pd.v1.GetConfigResponse
-	(*Setting)(nil),                // 30: miruvor.pd.v1.Setting
-	(*SetConfigRequest)(nil),       // 31: miruvor.pd.v1.SetConfigRequest
-	(*SetConfigResponse)(nil),      // 32: miruvor.pd.v1.SetConfigResponse
-	(*Steering)(nil),               // 33: miruvor.pd.v1.Steering
-	(*RaiseLevelRequest)(nil),      // 34: miruvor.pd.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),     // 35: miruvor.pd.v1.RaiseLevelResponse
-	(*GrantStopRequest)(nil),       // 36: miruvor.pd.v1.GrantStopRequest
-	(*GrantStopResponse)(nil),      // 37: miruvor.pd.v1.GrantStopResponse
-	(*ReleaseStopRequest)(nil),     // 38: miruvor.pd.v1.ReleaseStopRequest
-	(*ReleaseStopResponse)(nil),    // 39: miruvor.pd.v1.ReleaseStopResponse
-	(*ForgetRouterRequest)(nil),    // 40: miruvor.pd.v1.ForgetRouterRequest
-	(*ForgetRouterResponse)(nil),   // 41: miruvor.pd.v1.ForgetRouterResponse
-	nil,                            // 42: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                            // 43: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                            // 44: miruvor.pd.v1.Steering.PausedEntry
+	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
+	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
+	(*SteerStoreRequest)(nil),        // 2: miruvor.pd.v1.SteerStoreRequest
+	(*SteerStoreResponse)(nil),       // 3: miruvor.pd.v1.SteerStoreResponse
+	(*ChangeShardRequest)(nil),       // 4: miruvor.pd.v1.ChangeShardRequest
+	(*ChangeShardResponse)(nil),      // 5: miruvor.pd.v1.ChangeShardResponse
+	(*SplitShardRequest)(nil),        // 6: miruvor.pd.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),       // 7: miruvor.pd.v1.SplitShardResponse
+	(*PlanBalanceRequest)(nil),       // 8: miruvor.pd.v1.PlanBalanceRequest
+	(*PlanBalanceResponse)(nil),      // 9: miruvor.pd.v1.PlanBalanceResponse
+	(*PlannedMove)(nil),              // 10: miruvor.pd.v1.PlannedMove
+	(*StoreLoad)(nil),                // 11: miruvor.pd.v1.StoreLoad
+	(*Operator)(nil),                 // 12: miruvor.pd.v1.Operator
+	(*ListOperatorsRequest)(nil),     // 13: miruvor.pd.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),    // 14: miruvor.pd.v1.ListOperatorsResponse
+	(*Wish)(nil),                     // 15: miruvor.pd.v1.Wish
+	(*Drain)(nil),                    // 16: miruvor.pd.v1.Drain
+	(*CancelOperatorRequest)(nil),    // 17: miruvor.pd.v1.CancelOperatorRequest
+	(*CancelOperatorResponse)(nil),   // 18: miruvor.pd.v1.CancelOperatorResponse
+	(*ListSchedulersRequest)(nil),    // 19: miruvor.pd.v1.ListSchedulersRequest
+	(*ListSchedulersResponse)(nil),   // 20: miruvor.pd.v1.ListSchedulersResponse
+	(*Scheduler)(nil),                // 21: miruvor.pd.v1.Scheduler
+	(*SteerSchedulerRequest)(nil),    // 22: miruvor.pd.v1.SteerSchedulerRequest
+	(*SteerSchedulerResponse)(nil),   // 23: miruvor.pd.v1.SteerSchedulerResponse
+	(*WhyRequest)(nil),               // 24: miruvor.pd.v1.WhyRequest
+	(*WhyResponse)(nil),              // 25: miruvor.pd.v1.WhyResponse
+	(*Remark)(nil),                   // 26: miruvor.pd.v1.Remark
+	(*Verdict)(nil),                  // 27: miruvor.pd.v1.Verdict
+	(*GetConfigRequest)(nil),         // 28: miruvor.pd.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),        // 29: miruvor.pd.v1.GetConfigResponse
+	(*Setting)(nil),                  // 30: miruvor.pd.v1.Setting
+	(*SetConfigRequest)(nil),         // 31: miruvor.pd.v1.SetConfigRequest
+	(*SetConfigResponse)(nil),        // 32: miruvor.pd.v1.SetConfigResponse
+	(*Steering)(nil),                 // 33: miruvor.pd.v1.Steering
+	(*RaiseLevelRequest)(nil),        // 34: miruvor.pd.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),       // 35: miruvor.pd.v1.RaiseLevelResponse
+	(*GrantStopRequest)(nil),         // 36: miruvor.pd.v1.GrantStopRequest
+	(*GrantStopResponse)(nil),        // 37: miruvor.pd.v1.GrantStopResponse
+	(*ReleaseStopRequest)(nil),       // 38: miruvor.pd.v1.ReleaseStopRequest
+	(*ReleaseStopResponse)(nil),      // 39: miruvor.pd.v1.ReleaseStopResponse
+	(*ForgetRouterRequest)(nil),      // 40: miruvor.pd.v1.ForgetRouterRequest
+	(*ForgetRouterResponse)(nil),     // 41: miruvor.pd.v1.ForgetRouterResponse
+	(*ListTransactionsRequest)(nil),  // 42: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 43: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 44: miruvor.pd.v1.ShardTransactions
+	nil,                              // 45: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 46: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 47: miruvor.pd.v1.Steering.PausedEntry
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	42, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	45, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	12, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	12, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
@@ -2768,44 +3014,47 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	26, // 15: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	27, // 16: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	30, // 17: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	43, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	44, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	46, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	47, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	15, // 20: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	2,  // 21: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
-	4,  // 22: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
-	6,  // 23: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
-	8,  // 24: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	13, // 25: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	17, // 26: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	19, // 27: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	22, // 28: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	24, // 29: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	28, // 30: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	31, // 31: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	34, // 32: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	36, // 33: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	38, // 34: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	40, // 35: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	3,  // 36: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 37: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 38: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 39: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 40: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 41: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 42: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 43: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 44: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 45: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 46: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 47: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 48: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 49: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 50: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	36, // [36:51] is the sub-list for method output_type
-	21, // [21:36] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	44, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	2,  // 22: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
+	4,  // 23: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
+	6,  // 24: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
+	8,  // 25: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	13, // 26: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	17, // 27: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	19, // 28: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	22, // 29: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	24, // 30: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	28, // 31: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	31, // 32: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	34, // 33: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	36, // 34: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	38, // 35: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	40, // 36: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	42, // 37: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 38: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 39: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 40: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 41: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 42: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 43: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 44: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 45: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 46: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 47: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 48: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 49: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 50: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 51: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 52: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	43, // 53: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	38, // [38:54] is the sub-list for method output_type
+	22, // [22:38] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_admin_proto_init() }
@@ -2819,7 +3068,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   43,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,21 +21,22 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Placement_SteerStore_FullMethodName     = "/miruvor.pd.v1.Placement/SteerStore"
-	Placement_ChangeShard_FullMethodName    = "/miruvor.pd.v1.Placement/ChangeShard"
-	Placement_SplitShard_FullMethodName     = "/miruvor.pd.v1.Placement/SplitShard"
-	Placement_PlanBalance_FullMethodName    = "/miruvor.pd.v1.Placement/PlanBalance"
-	Placement_ListOperators_FullMethodName  = "/miruvor.pd.v1.Placement/ListOperators"
-	Placement_CancelOperator_FullMethodName = "/miruvor.pd.v1.Placement/CancelOperator"
-	Placement_ListSchedulers_FullMethodName = "/miruvor.pd.v1.Placement/ListSchedulers"
-	Placement_SteerScheduler_FullMethodName = "/miruvor.pd.v1.Placement/SteerScheduler"
-	Placement_Why_FullMethodName            = "/miruvor.pd.v1.Placement/Why"
-	Placement_GetConfig_FullMethodName      = "/miruvor.pd.v1.Placement/GetConfig"
-	Placement_SetConfig_FullMethodName      = "/miruvor.pd.v1.Placement/SetConfig"
-	Placement_RaiseLevel_FullMethodName     = "/miruvor.pd.v1.Placement/RaiseLevel"
-	Placement_GrantStop_FullMethodName      = "/miruvor.pd.v1.Placement/GrantStop"
-	Placement_ReleaseStop_FullMethodName    = "/miruvor.pd.v1.Placement/ReleaseStop"
-	Placement_ForgetRouter_FullMethodName   = "/miruvor.pd.v1.Placement/ForgetRouter"
+	Placement_SteerStore_FullMethodName       = "/miruvor.pd.v1.Placement/SteerStore"
+	Placement_ChangeShard_FullMethodName      = "/miruvor.pd.v1.Placement/ChangeShard"
+	Placement_SplitShard_FullMethodName       = "/miruvor.pd.v1.Placement/SplitShard"
+	Placement_PlanBalance_FullMethodName      = "/miruvor.pd.v1.Placement/PlanBalance"
+	Placement_ListOperators_FullMethodName    = "/miruvor.pd.v1.Placement/ListOperators"
+	Placement_CancelOperator_FullMethodName   = "/miruvor.pd.v1.Placement/CancelOperator"
+	Placement_ListSchedulers_FullMethodName   = "/miruvor.pd.v1.Placement/ListSchedulers"
+	Placement_SteerScheduler_FullMethodName   = "/miruvor.pd.v1.Placement/SteerScheduler"
+	Placement_Why_FullMethodName              = "/miruvor.pd.v1.Placement/Why"
+	Placement_GetConfig_FullMethodName        = "/miruvor.pd.v1.Placement/GetConfig"
+	Placement_SetConfig_FullMethodName        = "/miruvor.pd.v1.Placement/SetConfig"
+	Placement_RaiseLevel_FullMethodName       = "/miruvor.pd.v1.Placement/RaiseLevel"
+	Placement_GrantStop_FullMethodName        = "/miruvor.pd.v1.Placement/GrantStop"
+	Placement_ReleaseStop_FullMethodName      = "/miruvor.pd.v1.Placement/ReleaseStop"
+	Placement_ForgetRouter_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetRouter"
+	Placement_ListTransactions_FullMethodName = "/miruvor.pd.v1.Placement/ListTransactions"
 )
 
 // PlacementClient is the client API for Placement service.
@@ -74,6 +75,8 @@ type PlacementClient interface {
 	ReleaseStop(ctx context.Context, in *ReleaseStopRequest, opts ...grpc.CallOption) (*ReleaseStopResponse, error)
 	// Stop reporting the routers at an address that left without stopping.
 	ForgetRouter(ctx context.Context, in *ForgetRouterRequest, opts ...grpc.CallOption) (*ForgetRouterResponse, error)
+	// The open transactions of each shard, and how often requests meet their locks.
+	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
 }
 
 type placementClient struct {
@@ -234,6 +237,16 @@ func (c *placementClient) ForgetRouter(ctx context.Context, in *ForgetRouterRequ
 	return out, nil
 }
 
+func (c *placementClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTransactionsResponse)
+	err := c.cc.Invoke(ctx, Placement_ListTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PlacementServer is the server API for Placement service.
 // All implementations must embed UnimplementedPlacementServer
 // for forward compatibility.
@@ -270,6 +283,8 @@ type PlacementServer interface {
 	ReleaseStop(context.Context, *ReleaseStopRequest) (*ReleaseStopResponse, error)
 	// Stop reporting the routers at an address that left without stopping.
 	ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error)
+	// The open transactions of each shard, and how often requests meet their locks.
+	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
 	mustEmbedUnimplementedPlacementServer()
 }
 
@@ -324,6 +339,9 @@ func (UnimplementedPlacementServer) ReleaseStop(context.Context, *ReleaseStopReq
 }
 func (UnimplementedPlacementServer) ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForgetRouter not implemented")
+}
+func (UnimplementedPlacementServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
 }
 func (UnimplementedPlacementServer) mustEmbedUnimplementedPlacementServer() {}
 func (UnimplementedPlacementServer) testEmbeddedByValue()                   {}
@@ -616,6 +634,24 @@ func _Placement_ForgetRouter_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ListTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ListTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ListTransactions(ctx, req.(*ListTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Placement_ServiceDesc is the grpc.ServiceDesc for Placement service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -682,6 +718,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ForgetRouter",
 			Handler:    _Placement_ForgetRouter_Handler,
+		},
+		{
+			MethodName: "ListTransactions",
+			Handler:    _Placement_ListTransactions_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

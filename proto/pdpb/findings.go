@@ -7,6 +7,7 @@ const (
 	FindingLinksPending = "links_pending"
 	FindingStoreMissing = "store_missing"
 	FindingRouterLost   = "router_lost"
+	FindingTxnStuck     = "txn_stuck"
 
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -46,12 +47,12 @@ func newConfigSet(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &pdpb.SetConfigRequest{Name: args[0], Value: args[1]}
 			consequence, words := riskOf(req)
-			if consequence != "" && !dry && !yes {
+			req.Confirmed = consequence != "" && (dry || yes || !e.isDefault(cmd.Context(), req))
+			if req.Confirmed && !dry && !yes {
 				if err := confirmRisk(cmd, consequence, words); err != nil {
 					return err
 				}
 			}
-			req.Confirmed = consequence != ""
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if dry {
 					return e.planSetting(ctx, cmd, pd, req)
@@ -68,7 +69,7 @@ func newConfigSet(e *env) *cobra.Command {
 		},
 	}
 	set.Flags().BoolVar(&dry, "dry-run", false, "only show what would move, and the balance before and after")
-	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1, or split.auto to on")
+	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1, txn.sync to off, or split.auto to on")
 	return set
 }
 
@@ -79,8 +80,24 @@ func riskOf(req *pdpb.SetConfigRequest) (consequence, words string) {
 		return "With one replica, the loss of any store loses its keys.", "keep one replica"
 	case req.Name == "split.auto" && req.Value == "on":
 		return pdpb.SplitConsequence + "\nSplits cannot be undone.", "split automatically"
+	case req.Name == "txn.sync" && req.Value == "off":
+		return pdpb.TxnSyncConsequence, "risk half a transaction"
 	}
 	return "", ""
+}
+
+// isDefault reports whether a change sets what is the default in this cluster, and so has no risk.
+// The default of split.auto depends on the feature level.
+func (e *env) isDefault(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
+	if req.Name != "split.auto" {
+		return false
+	}
+	err := e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		answer, err := pd.Placement().GetConfig(ctx)
+		is = slices.ContainsFunc(answer.GetSettings(), func(s *pdpb.Setting) bool { return s.Name == req.Name && s.DefaultValue == req.Value })
+		return err
+	})
+	return err == nil && is // the change itself reports an unreachable cluster
 }
 
 // planSetting shows what would move under a setting.

@@ -36,12 +36,13 @@ Shards never merge. Until its last step, a split can be cancelled with
 			if err != nil {
 				return err
 			}
+			confirmed := yes && !dry
 			if !dry && !yes {
-				if err := e.confirmSplit(cmd, id); err != nil {
+				if confirmed, err = e.confirmSplit(cmd, id); err != nil {
 					return err
 				}
 			}
-			view, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: dry, Confirmed: !dry})
+			view, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: dry, Confirmed: confirmed})
 			if err != nil {
 				return err
 			}
@@ -54,20 +55,18 @@ Shards never merge. Until its last step, a split can be cancelled with
 	f := c.Flags()
 	f.BoolVar(&dry, "dry-run", false, "only check the split, and show its steps and consequences")
 	f.BoolVar(&wait, "wait", false, "wait for completion and show progress")
-	f.BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	f.BoolVar(&yes, "yes", false, "do not ask for confirmation if the split can break atomic batches and MSETNX")
 	return c
 }
 
-// confirmSplit asks only for a split that the placement driver would accept.
-func (e *env) confirmSplit(cmd *cobra.Command, id uint64) error {
+// confirmSplit asks only for a split that the placement driver would accept, and that can break programs.
+func (e *env) confirmSplit(cmd *cobra.Command, id uint64) (confirmed bool, err error) {
 	plan, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: true})
-	if err != nil {
-		return err
+	if err != nil || plan.Consequence == "" {
+		return false, err
 	}
-	if plan.Consequence != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), plan.Consequence)
-	}
-	return confirm(cmd, fmt.Sprintf("split shard %d", id))
+	fmt.Fprintln(cmd.ErrOrStderr(), plan.Consequence)
+	return true, confirm(cmd, fmt.Sprintf("split shard %d", id))
 }
 
 func (e *env) askToSplit(ctx context.Context, req *pdpb.SplitShardRequest) (view splitView, err error) {

@@ -22,6 +22,9 @@ func (f *fakePlacement) SplitShard(_ context.Context, r *pdpb.SplitShardRequest)
 	if r.DryRun {
 		op.Number, op.Children = 0, nil
 	}
+	if f.hasTransactions {
+		return &pdpb.SplitShardResponse{Operator: op}, f.fails
+	}
 	return &pdpb.SplitShardResponse{Operator: op, Statement: []string{"it takes about 3s"}, Consequence: "MSETNX may fail."}, f.fails
 }
 

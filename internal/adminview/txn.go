@@ -1,0 +1,56 @@
+package adminview
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Transactions lists the shards with open transactions or recent conflicts.
+type Transactions struct {
+	// Shards has the stuck ones first, and then those where requests meet the most locks.
+	Shards []ShardTransactions `json:"shards"`
+	// Leaderless are the shards whose transactions are unknown.
+	Leaderless []uint64 `json:"shards_without_leader"`
+}
+
+// ShardTransactions is a shard's part in transactions over several shards.
+type ShardTransactions struct {
+	Shard       uint64 `json:"shard"`
+	LeaderStore uint64 `json:"leader_store"`
+	Open        uint32 `json:"open"`
+	OpenBytes   uint64 `json:"open_bytes"`
+	OldestAgeMs uint64 `json:"oldest_age_ms"`
+	// DecidedBy is the shard that decides the oldest open transaction.
+	DecidedBy uint64 `json:"oldest_decided_by,omitempty"`
+	// Stuck is the cause and the remedy.
+	Stuck     string  `json:"stuck,omitempty"`
+	Decisions uint32  `json:"decisions"`
+	Waiting   uint32  `json:"waiting"`
+	Conflicts float64 `json:"conflicts_per_second"`
+	LockWaits float64 `json:"lock_waits_per_second"`
+}
+
+// TransactionsOf returns the view of a list.
+func TransactionsOf(list *pdpb.ListTransactionsResponse) Transactions {
+	v := Transactions{Shards: []ShardTransactions{}, Leaderless: append([]uint64{}, list.Leaderless...)}
+	for _, s := range list.Shards {
+		v.Shards = append(v.Shards, ShardTransactions{
+			Shard: s.Shard, LeaderStore: s.LeaderStore, Open: s.Open, OpenBytes: s.OpenBytes,
+			OldestAgeMs: s.OldestAgeMs, DecidedBy: s.OldestHomeShard, Stuck: s.Stuck,
+			Decisions: s.Decisions, Waiting: s.Waiting, Conflicts: s.ConflictsPerSecond, LockWaits: s.LockWaitsPerSecond,
+		})
+	}
+	slices.SortStableFunc(v.Shards, func(a, b ShardTransactions) int {
+		return cmp.Or(cmp.Compare(b.stuckMs(), a.stuckMs()), cmp.Compare(b.Conflicts+b.LockWaits, a.Conflicts+a.LockWaits))
+	})
+	return v
+}
+
+func (s ShardTransactions) stuckMs() uint64 {
+	if s.Stuck == "" {
+		return 0
+	}
+	return s.OldestAgeMs
+}

@@ -1,0 +1,181 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A transaction over several shards locks its keys until one shard, its home, has decided it.
+// Routers end the transactions of a dead router after a few seconds, and need the home for that.
+// The placement driver takes no part in this. It only explains why a transaction stays open.
+
+// stuckAfter is longer than a transaction's time limit, an election and a heartbeat together.
+const stuckAfter = 10 * time.Second
+
+// halfTransactions continues the description of a loss that ignores the borders of transactions.
+const halfTransactions = "; transactions over several shards may be applied only in part"
+
+// SetTxnSync records the setting txn.sync.
+func (v *View) SetTxnSync(on bool) { v.txnSyncOff = !on }
+
+// TxnSyncOff reports whether stores may answer the steps of transactions without a sync.
+func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
+
+func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
+
+// Transactions lists the shards that have open transactions or recent conflicts.
+func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
+	list := &pdpb.ListTransactionsResponse{}
+	for _, sh := range v.sortedShards() {
+		if !v.led(sh, now) {
+			list.Leaderless = append(list.Leaderless, uint64(sh.id()))
+			continue
+		}
+		r, rates := v.leaderReport(sh).GetTxns(), &sh.contention
+		if r.GetOpen() == 0 && r.GetDecisions() == 0 && !rates.recent() {
+			continue
+		}
+		row := &pdpb.ShardTransactions{
+			Shard: uint64(sh.id()), LeaderStore: uint64(sh.leaderView.leader.Store()),
+			Open: r.GetOpen(), OpenBytes: r.GetOpenBytes(), Decisions: r.GetDecisions(), Waiting: r.GetWaiting(),
+			ConflictsPerSecond: rates.conflicts, LockWaitsPerSecond: rates.lockWaits,
+		}
+		if home := v.homeOfOldest(r); home != nil {
+			row.OldestAgeMs, row.OldestHomeShard = r.OldestAgeMs, uint64(home.id())
+			if oldestAge(r) >= stuckAfter {
+				row.Stuck = v.whyStuck(home, now).String()
+			}
+		}
+		list.Shards = append(list.Shards, row)
+	}
+	return list
+}
+
+// withoutTransactions returns a report for monitors. Only administrators may see transactions,
+// because a home is the hash of a key.
+func withoutTransactions(r *pdpb.ReplicaReport) *pdpb.ReplicaReport {
+	if r.GetTxns() == nil {
+		return r
+	}
+	r = proto.CloneOf(r)
+	r.Txns = nil
+	return r
+}
+
+func oldestAge(r *pdpb.TxnReport) time.Duration {
+	return time.Duration(r.GetOldestAgeMs()) * time.Millisecond
+}
+
+// homeOfOldest returns the shard that decides the oldest open transaction, nil if none is open.
+func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
+	if r.GetOpen() == 0 {
+		return nil
+	}
+	for _, sh := range v.shards {
+		if hashes := sh.record.GetRange(); hashes.GetFirst() <= r.OldestHome && r.OldestHome <= hashes.GetLast() {
+			return sh
+		}
+	}
+	return nil
+}
+
+// findStuckTransactions reports the shards with locks that do not end, grouped by the home.
+func (v *View) findStuckTransactions(now time.Time) []Issue {
+	locked, longest := map[ident.ShardID][]ident.ShardID{}, map[ident.ShardID]time.Duration{}
+	for _, sh := range v.sortedShards() {
+		if !v.led(sh, now) {
+			continue // all its keys are unavailable, which is reported
+		}
+		r := v.leaderReport(sh).GetTxns()
+		if oldestAge(r) < stuckAfter {
+			continue
+		}
+		if home := v.homeOfOldest(r); home != nil {
+			locked[home.id()] = append(locked[home.id()], sh.id())
+			longest[home.id()] = max(longest[home.id()], oldestAge(r))
+		}
+	}
+	var all []Issue
+	for _, home := range slices.Sorted(maps.Keys(locked)) {
+		where := fmt.Sprintf("shard %v", locked[home][0])
+		if more := len(locked[home]) - 1; more > 0 {
+			where += " and " + plural.Of(more, "other shard")
+		}
+		issue := v.whyStuck(v.shards[home], now)
+		issue.What = fmt.Sprintf("a transaction has locked keys of %s for %s: %s", where, inWords(longest[home]), issue.What)
+		issue.Kind, issue.Shard, issue.Outage = pdpb.FindingTxnStuck, home, true
+		all = append(all, issue)
+	}
+	return all
+}
+
+// whyStuck returns the cause and the remedy for the transactions of one home.
+func (v *View) whyStuck(home *shard, now time.Time) Issue {
+	if !v.led(home, now) {
+		why, todo := v.whyLeaderless(home, v.brokenLinks(now), now)
+		if todo == "" {
+			todo = fmt.Sprintf("if no leader is elected, `miructl shard recover %v` shows the options", home.id())
+		}
+		return issuef("shard %v decides it, and has no leader: %s", home.id(), why).do("%s", todo)
+	}
+	leader := v.stores[home.leaderView.leader.Store()]
+	for _, p := range leader.stats.GetProblems() {
+		if slices.Contains([]string{pdpb.ProblemLogFull, pdpb.ProblemLogError, pdpb.ProblemWritesStalled, pdpb.ProblemFailed}, p.Kind) {
+			return issuef("shard %v decides it, and its leader, store %v, cannot write: %s", home.id(), leader.id(), p.What).do("%s", p.Todo)
+		}
+	}
+	switch {
+	case len(v.routers) == 0:
+		return issuef("only routers end transactions, and none is attached").do("start a router")
+	case len(v.routersBelow(level.Transactions)) == len(v.routers):
+		return issuef("only routers end transactions, and all are of a release without them").do("upgrade a router")
+	}
+	return issuef("shard %v decides it and has a leader, store %v, but no router has ended it", home.id(), leader.id()).
+		do("check that the routers reach the leaders of both shards, and look at the routers' logs")
+}
+
+// routersBelow lists the addresses of the attached routers that do not support a level.
+func (v *View) routersBelow(l level.Level) []string {
+	var addrs []string
+	for _, r := range v.routers {
+		if level.Of(r.GetNewestLevel()) < l {
+			addrs = append(addrs, printable(r.GetGrpcAddr()))
+		}
+	}
+	slices.Sort(addrs)
+	return addrs
+}
+
+// contention is how often requests meet locks at a shard's leader, per second, smoothed like traffic.
+type contention struct {
+	leader               uint64 // whose counters they are
+	at                   time.Time
+	last                 *pdpb.TxnReport
+	conflicts, lockWaits float64
+}
+
+// observe updates the rates from a leader's counters. A new leader resets the baseline.
+func (c *contention) observe(r *pdpb.ReplicaReport, now time.Time) {
+	was, is, elapsed := c.last, r.Txns, now.Sub(c.at).Seconds()
+	same := c.leader == r.Peer && is.GetConflicts() >= was.GetConflicts() && is.GetLockWaits() >= was.GetLockWaits()
+	if same && elapsed > 0 {
+		part := min(1, elapsed/10)
+		c.conflicts += part * (float64(is.GetConflicts()-was.GetConflicts())/elapsed - c.conflicts)
+		c.lockWaits += part * (float64(is.GetLockWaits()-was.GetLockWaits())/elapsed - c.lockWaits)
+	}
+	c.leader = r.Peer
+	c.at = now
+	c.last = is
+}
+
+// recent reports whether a rate has not yet decayed to nothing. A single event shows for seven seconds.
+func (c *contention) recent() bool { return max(c.conflicts, c.lockWaits) >= 0.05 }

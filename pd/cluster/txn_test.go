@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// hashOfShard2 is the home of the transactions in these tests.
+const hashOfShard2 = 1 << 31
+
+func (w *world) reportTxns(r *pdpb.TxnReport) {
+	leader := running(1, 1, 1, 1)
+	leader.Txns = r
+	w.report(1, false, leader)
+}
+
+func (w *world) attachAt(l level.Level) Attachment {
+	return w.AttachRouter(&pdpb.RouterReport{GrpcAddr: fmt.Sprint("r:", l), NewestLevel: uint32(l)})
+}
+
+func TestAStuckTransactionIsAnIssueWithItsCause(t *testing.T) {
+	for want, arrange := range map[string]func(*world){
+		"shard 2 decides it, and has no leader: store 2 disconnected: start store 2 again": func(w *world) {
+			w.passWithLinks(6, reportedLinks{1: nil, 3: nil})
+		},
+		"its leader, store 2, cannot write: no room: make room": func(w *world) {
+			stats := &pdpb.StoreStats{Problems: []*pdpb.StoreProblem{{Kind: pdpb.ProblemLogFull, What: "no room", Todo: "make room"}}}
+			w.wants(w.ApplyReport(w.sessions[2], &pdpb.StoreReport{Stats: stats}, w.now), nil)
+		},
+		"none is attached: start a router": func(*world) {},
+		"upgrade a router":                 func(w *world) { w.attachAt(level.Watch) },
+		"but no router has ended it":       func(w *world) { w.attachAt(level.Watch); w.attachAt(level.Transactions) },
+	} {
+		w := formed(t)
+		arrange(w)
+		w.reportTxns(&pdpb.TxnReport{Open: 2, OldestAgeMs: 9_999, OldestHome: hashOfShard2})
+		w.wants(len(w.findStuckTransactions(w.now)), 0)
+		w.wants(w.Transactions(w.now).Shards[0].Stuck, "")
+
+		w.reportTxns(&pdpb.TxnReport{Open: 2, OldestAgeMs: 12_000, OldestHome: hashOfShard2})
+		w.wantsText(w.Status(w.now).Findings, "a transaction has locked keys of shard 1 for 12 s: ")
+		w.wantsText(w.findStuckTransactions(w.now), want)
+		w.wants(w.findStuckTransactions(w.now)[0].Shard, 2)
+		w.wantsText(w.Transactions(w.now).Shards[0].Stuck, want)
+
+		w.reportTxns(nil)
+		w.wants(len(w.findStuckTransactions(w.now)), 0)
+	}
+}
+
+func TestConflictsAreListedAsRatesUntilTheyEnd(t *testing.T) {
+	w := formed(t)
+	for i := range uint64(60) {
+		w.pass(time.Second)
+		w.reportTxns(&pdpb.TxnReport{Conflicts: 100 * (i + 1), LockWaits: 10 * (i + 1)})
+		w.report(2, false)
+	}
+	row := w.Transactions(w.now).Shards[0]
+	w.wants(fmt.Sprintf("%d: %.0f %.0f", row.Shard, row.ConflictsPerSecond, row.LockWaitsPerSecond), "1: 100 10")
+	w.wants(w.ShardStatuses(nil, w.now)[0].Replicas[0].Report.Txns, nil)
+
+	w.reportTxns(&pdpb.TxnReport{Conflicts: 1}) // the store has restarted
+	w.passHealthy(90)
+	w.wants(len(w.Transactions(w.now).Shards), 0)
+}
+
+func TestALossNamesHalfTransactionsOnlyIfTheyArePossible(t *testing.T) {
+	for _, sync := range []bool{true, false} {
+		lost := told(2, 7, 5)
+		lost.Sealed.PowerLost = true
+		w := sealedWorld(t, told(1, 5, 5), lost, told(3, 6, 5))
+		w.SetLevel(level.Transactions)
+		w.SetTxnSync(sync)
+		w.resolveOnce()
+		w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part, because txn.sync was off"), !sync)
+	}
+	for _, l := range []level.Level{level.Watch, level.Transactions} {
+		w := sealedWorld(t, told(2, 5, 5), told(3, 7, 5))
+		w.SetLevel(l)
+		w.passWithLinks(40, reportedLinks{2: nil, 3: nil})
+		w.wants(strings.Contains(fmt.Sprint(w.Recovery(1, nil, w.now).Loss), "half of a transaction"), l == level.Transactions)
+		w.ApplyShard(w.Recovered(1, nil, w.now), w.now)
+		w.resolveOnce()
+		w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part"), l == level.Transactions)
+	}
+}
+
+func TestSplitsAreHarmlessOnceTheShardAndAllRoutersHaveTransactions(t *testing.T) {
+	w := formed(t)
+	w.attachAt(level.Transactions)
+	w.wantsText(w.Snapshot(w.now).SplitHazard, "the cluster is below feature level 6")
+
+	w.SetLevel(level.Transactions)
+	raised := running(1, 1, 1, 1)
+	raised.Level = uint32(level.Transactions)
+	w.report(1, false, raised)
+	snap := w.Snapshot(w.now)
+	w.wants(snap.SplitHazard, "")
+	w.wants([]bool{snap.Shard(1).Split.LacksTransactions, snap.Shard(2).Split.LacksTransactions}, []bool{false, true})
+	w.wants([]bool{w.SplitBreaksPrograms(1), w.SplitBreaksPrograms(2)}, []bool{false, true})
+
+	w.attachAt(level.Watch)
+	w.wantsText(w.Snapshot(w.now).SplitHazard, "router r:5 does not support")
+	w.wants(w.SplitBreaksPrograms(1), true)
+}

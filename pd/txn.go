@@ -1,0 +1,55 @@
+package pd
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// ListTransactions implements pdpb.PlacementServer.
+func (a *admin) ListTransactions(context.Context, *pdpb.ListTransactionsRequest) (list *pdpb.ListTransactionsResponse, _ error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	t.withView(func(v *cluster.View) { list = v.Transactions(time.Now()) })
+	return list, nil
+}
+
+// txnMetrics describes the gauges of open transactions in the whole cluster.
+type txnMetrics struct{ open, oldest, stuck *prometheus.Desc }
+
+func newTxnMetrics() txnMetrics {
+	return txnMetrics{
+		open:   prometheus.NewDesc("miruvor_pd_open_transactions", "Transactions that hold locks, counted once in each shard.", nil, nil),
+		oldest: prometheus.NewDesc("miruvor_pd_oldest_transaction_seconds", "How long the oldest open transaction has held its locks.", nil, nil),
+		stuck:  prometheus.NewDesc("miruvor_pd_stuck_transaction_shards", "Shards in which a transaction has held locks for 10 s or more.", nil, nil),
+	}
+}
+
+func (m txnMetrics) describe(ch chan<- *prometheus.Desc) {
+	ch <- m.open
+	ch <- m.oldest
+	ch <- m.stuck
+}
+
+func (m txnMetrics) collect(ch chan<- prometheus.Metric, t *term) {
+	var list *pdpb.ListTransactionsResponse
+	t.withView(func(v *cluster.View) { list = v.Transactions(time.Now()) })
+	var open, stuck int
+	var oldestMs uint64
+	for _, sh := range list.Shards {
+		open += int(sh.Open)
+		oldestMs = max(oldestMs, sh.OldestAgeMs)
+		if sh.Stuck != "" {
+			stuck++
+		}
+	}
+	ch <- gauge(m.open, open)
+	ch <- gauge(m.stuck, stuck)
+	ch <- prometheus.MustNewConstMetric(m.oldest, prometheus.GaugeValue, float64(oldestMs)/1000)
+}

@@ -1,0 +1,62 @@
+package pd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// startNewest starts a cluster of one store at the newest level.
+func startNewest(t *testing.T) (client.Placement, *fakeStore) {
+	addr := startOn(t, member.Client(t), Config{Shards: 1, InitialStores: 1}).Addr()
+	s := newFakeStore(t, []string{addr}, "dir")
+	s.identity.NewestLevel = uint32(level.Newest)
+	s.run()
+	c := open(t, addr)
+	waitRunning(t, c, 1)
+	return c.Placement(), s
+}
+
+func TestTxnSyncOffNeedsAConfirmationAndReachesTheStores(t *testing.T) {
+	t.Parallel()
+	c, s := startNewest(t)
+	off := &pdpb.SetConfigRequest{Name: "txn.sync", Value: "off"}
+	if _, err := c.ChangeSetting(t.Context(), off); !client.Refused(err) || !strings.Contains(err.Error(), "half of a transaction") {
+		t.Errorf("without a confirmation: %v", err)
+	}
+	off.Confirmed = true
+	if got, err := c.ChangeSetting(t.Context(), off); err != nil || got.Statement[0] != "txn.sync is now off (was on)" {
+		t.Errorf("with one: %v, %v", got, err)
+	}
+	waittest.Until(t, "the store is told", s.txnSyncOff.Load)
+	if err := c.SetConfig(t.Context(), "txn.sync", ""); err != nil {
+		t.Fatal(err)
+	}
+	waittest.Until(t, "the store syncs again", func() bool { return !s.txnSyncOff.Load() })
+}
+
+func TestAutomaticSplitsAreTheDefaultWithTransactions(t *testing.T) {
+	t.Parallel()
+	c, _ := startNewest(t)
+	waittest.Until(t, "split.auto is on", func() bool {
+		config, _ := c.GetConfig(t.Context())
+		return slices.ContainsFunc(config.GetSettings(), func(s *pdpb.Setting) bool {
+			return s.Name == "split.auto" && s.Value == "on" && s.DefaultValue == "on"
+		})
+	})
+	why, err := c.Why(t.Context(), &pdpb.WhyRequest{Shard: 1})
+	if err != nil || !strings.Contains(why.String(), "split.auto is on by default") {
+		t.Errorf("why: %v, %v", why, err)
+	}
+	for _, change := range [][2]string{{"off", "off (was on)"}, {"on", "on (was off)"}} {
+		got, err := c.ChangeSetting(t.Context(), &pdpb.SetConfigRequest{Name: "split.auto", Value: change[0]})
+		if err != nil || got.Statement[0] != "split.auto is now "+change[1] {
+			t.Errorf("%s: %v, %v", change[0], got, err)
+		}
+	}
+}
