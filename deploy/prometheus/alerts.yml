@@ -71,6 +71,11 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot forward published messages to another router"
+      - alert: MiruvorTransactionStuck
+        expr: max(miruvor_pd_stuck_transaction_shards) > 0
+        for: 10s
+        annotations:
+          summary: "transactions keep keys of {{ $value }} shards locked: miructl cluster health names the shard that decides them"
       - alert: MiruvorSplitsNeedStores
         expr: max(miruvor_pd_split_notices{kind="split_needs_stores"}) > 0
         for: 1h

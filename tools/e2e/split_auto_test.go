@@ -14,13 +14,14 @@ func TestEndToEndScenarioNewStoresGetTheirShareOfTwoShards(t *testing.T) {
 	c := startCluster(t, 3, 2)
 	input := smallInput(t, 40_000)
 	c.beginLoad(input).wait()
+	c.ctl("config", "set", "split.auto", "off") // until the stores have joined
 	c.ctl("config", "set", "split.window", "1s")
 	c.ctl("config", "set", "split.spread-bytes", "256KiB")
 	load := c.beginVerifiedLoad("--mix=ycsb-a")
 	for range 3 {
 		c.join()
 	}
-	c.ctl("config", "set", "split.auto", "on", "--yes")
+	c.ctl("config", "set", "split.auto", "")
 
 	c.awaitShards(4)
 	c.pd.kill()
