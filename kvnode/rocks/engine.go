@@ -52,6 +52,8 @@ type Engine struct {
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
+	snapshots atomic.Int64 // not yet released
+
 	unchecked atomic.Int64 // bytes written since boundMemtables last checked
 	switching sync.Mutex   // held by the writer that starts a flush
 	delayed   atomic.Bool  // RocksDB throttled writes at the last call of Stalled

@@ -136,6 +136,7 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	// A sequence number without a log record would look like a lost commit (R39a). Tables need
 	// none in a blank family.
 	o.SetAllowGlobalSeqNo(false)
+	o.SetSnapshotConsistency(false) // it would take a sequence number, and no snapshot reads a new space
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {
 		return faultOf("ingest an import", err)
 	}

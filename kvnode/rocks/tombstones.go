@@ -70,6 +70,9 @@ func (t *tombstones) takeSuspects() [][]byte {
 
 // compactTombstones is one step of the loop.
 func (e *Engine) compactTombstones(b *budget) {
+	if e.snapshots.Load() > 0 {
+		return // no family may lose a tombstone that is newer than a snapshot; the suspects wait
+	}
 	e.eachSpace(func(f *family) {
 		t := &f.tombstones
 		if t.deleting.Swap(false) {

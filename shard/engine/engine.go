@@ -44,6 +44,8 @@ type Engine interface {
 
 	// View pins a space for reading.
 	View(Space) (View, error)
+	// Snapshot fixes the present content of a space.
+	Snapshot(Space) (Snapshot, error)
 
 	// Import starts building a space atomically: see Importer.
 	Import() (Importer, error)
@@ -60,7 +62,7 @@ type Engine interface {
 	Sync() error
 
 	// Close releases the engine. It makes nothing durable. It refuses, and
-	// leaves the engine open, while a view, an iterator or a batch is held.
+	// leaves the engine open, while a view, a snapshot, an iterator or a batch is held.
 	Close() error
 }
 
@@ -107,6 +109,16 @@ type View interface {
 	// Size estimates what the space holds now.
 	Size() Size
 	// Retain adds a holder; every holder releases once.
+	Retain()
+	Release()
+}
+
+// Snapshot reads one space as it was at one moment, even if the space is dropped meanwhile. Unlike
+// an iterator it may be held for hours: it costs disk space, but no memory. It is safe for concurrent
+// use, and counts its holders as a View does.
+type Snapshot interface {
+	// Iterate returns an iterator over lower <= key < upper. Close it before the last Release.
+	Iterate(lower, upper []byte) (Iterator, error)
 	Retain()
 	Release()
 }

@@ -40,6 +40,22 @@ func exportMoment(t *testing.T, s *store) {
 	it.Close()
 }
 
+// Splits and moves go on during a backup: they import spaces and drop others.
+func snapshotMoment(t *testing.T, s *store) {
+	sp := s.create(t)
+	s.write(t, sp, "a=1 b=2")
+	snapshot, err := s.engine.Snapshot(sp)
+	no(t, err, "take a snapshot")
+	defer snapshot.Release()
+	s.write(t, sp, "-a b=3 c=4")
+	equal(t, "the snapshot after writes", dump(t, snapshot), "a=1 b=2")
+	imported, err := s.begin(t, "x=1").Finish()
+	no(t, err, "import")
+	s.has(t, imported, "x=1")
+	s.drop(t, sp)
+	equal(t, "the snapshot after the drop", dump(t, snapshot), "a=1 b=2")
+}
+
 // Nothing of an import shows before its end, all of it after, and the space is
 // one like any other: it is written to, reopened and dropped.
 func importWhole(t *testing.T, s *store) {

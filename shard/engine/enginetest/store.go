@@ -91,8 +91,8 @@ func (s *store) has(t tester, sp engine.Space, want string) {
 	}
 }
 
-// dump writes all pairs of a view in the form "a=1 b=2".
-func dump(t tester, v engine.View) string {
+// dump writes all pairs of a view or snapshot in the form "a=1 b=2".
+func dump(t tester, v engine.Snapshot) string {
 	t.Helper()
 	it, err := v.Iterate(nil, nil)
 	no(t, err, "iterate")

@@ -43,6 +43,7 @@ func Run(t *testing.T, empty func(t *testing.T) Opener) {
 		{"an iterator stays within its bounds", iteratorBounds},
 		{"an iterator walks as the model does", iteratorModel},
 		{"an export is one moment of the whole space", exportMoment},
+		{"a snapshot keeps its moment", snapshotMoment},
 		{"an import makes a space at once", importWhole},
 		{"an import takes sorted keys only", importSorted},
 		{"an import that is given up leaves nothing", importAborted},

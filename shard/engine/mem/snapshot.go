@@ -1,0 +1,36 @@
+package mem
+
+import (
+	"github.com/tidwall/btree"
+
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// snapshot is an immutable copy of a space's tree. Its view counts the holders.
+type snapshot struct {
+	*view
+	keys *btree.Map[string, string]
+}
+
+// Snapshot fixes the present content of a space.
+func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
+	// Copying a tree marks both copies, so this is a write.
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.dead.Load() {
+		return nil, engine.ErrClosed
+	}
+	sp, err := e.disk.space(s)
+	if err != nil {
+		return nil, err
+	}
+	return snapshot{newView(e, sp), sp.keys.Copy()}, nil
+}
+
+func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	if err := s.usable(); err != nil {
+		return nil, err
+	}
+	s.Retain()
+	return newIterator(s.view, s.keys, lower, upper), nil
+}
