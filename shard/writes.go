@@ -18,6 +18,8 @@ type writes struct {
 	pending   []inLog
 	next      uint64
 	maxRounds int
+	// paused keeps the queued proposals out of the log.
+	paused bool
 
 	clock leaderClock
 }
@@ -36,7 +38,7 @@ func newWrites(first uint64, maxRounds int, clock leaderClock) writes {
 // wantEntry reports whether queued writes may go out. While rounds are in
 // flight the next entry fills.
 func (w *writes) wantEntry(leading uint64) bool {
-	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds
+	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds && !w.paused
 }
 
 // nextBatch dequeues the proposals of the next entry, and those past their deadline.
@@ -78,6 +80,7 @@ func (w *writes) abandon(uncertain, refused *kvpb.ErrorDetail) {
 		}
 	}
 	w.pending = nil
+	w.paused = false
 	for i, p := range w.queued {
 		w.queued[i] = nil
 		p.Fail(refused)

@@ -1,0 +1,14 @@
+package shard
+
+// PauseWrites makes a leader keep all proposals in its queue, until ResumeWrites or the end of its
+// leadership. Reads go on.
+func (r *Replica) PauseWrites() { r.writes.paused = r.leaderTerm != 0 }
+
+// ResumeWrites ends a pause, if there is one.
+func (r *Replica) ResumeWrites() { r.writes.paused = false }
+
+// AppliedAll returns the applied index, and whether the log ends there.
+func (r *Replica) AppliedAll() (index uint64, all bool) {
+	last, err := r.log.LastIndex()
+	return r.applied, err == nil && last == r.applied && len(r.writes.pending) == 0
+}
