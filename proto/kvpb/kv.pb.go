@@ -218,6 +218,71 @@ func (ChangeCause) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
 }
 
+// CutStep is what a router asks of one shard for a cut. The drain goes to the leader, and all
+// later steps to the store that answered it.
+type CutStep int32
+
+const (
+	CutStep_CUT_STEP_UNSPECIFIED CutStep = 0
+	// Hold off transactions over shards, and answer when none is prepared.
+	CutStep_CUT_STEP_DRAIN CutStep = 1
+	// Pause writes, and take a snapshot.
+	CutStep_CUT_STEP_PIN CutStep = 2
+	// Answer whether the snapshot is still the shard's state, and resume writes.
+	CutStep_CUT_STEP_CONFIRM CutStep = 3
+	// Keep the snapshot for longer.
+	CutStep_CUT_STEP_RENEW CutStep = 4
+	// Undo all earlier steps.
+	CutStep_CUT_STEP_RELEASE CutStep = 5
+)
+
+// Enum value maps for CutStep.
+var (
+	CutStep_name = map[int32]string{
+		0: "CUT_STEP_UNSPECIFIED",
+		1: "CUT_STEP_DRAIN",
+		2: "CUT_STEP_PIN",
+		3: "CUT_STEP_CONFIRM",
+		4: "CUT_STEP_RENEW",
+		5: "CUT_STEP_RELEASE",
+	}
+	CutStep_value = map[string]int32{
+		"CUT_STEP_UNSPECIFIED": 0,
+		"CUT_STEP_DRAIN":       1,
+		"CUT_STEP_PIN":         2,
+		"CUT_STEP_CONFIRM":     3,
+		"CUT_STEP_RENEW":       4,
+		"CUT_STEP_RELEASE":     5,
+	}
+)
+
+func (x CutStep) Enum() *CutStep {
+	p := new(CutStep)
+	*p = x
+	return p
+}
+
+func (x CutStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CutStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
+}
+
+func (CutStep) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[3]
+}
+
+func (x CutStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CutStep.Descriptor instead.
+func (CutStep) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
+}
+
 // Kind says what a failed request may have done.
 type Kind int32
 
@@ -258,11 +323,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[3]
+	return &file_kvpb_kv_proto_enumTypes[4]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -271,7 +336,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
 type Reason int32
@@ -306,6 +371,8 @@ const (
 	Reason_REASON_TOO_STALE Reason = 18
 	// The changes that a watch needs next are no longer stored.
 	Reason_REASON_HISTORY_GONE Reason = 19
+	// A store no longer has its part of a cut, or could not take it.
+	Reason_REASON_CUT_LOST Reason = 24
 	// Leadership moved while the write was in the log.
 	Reason_REASON_LEADERSHIP_LOST Reason = 32
 	// The deadline passed while the write was in flight.
@@ -348,6 +415,7 @@ var (
 		17: "REASON_CLOCK_SKEW",
 		18: "REASON_TOO_STALE",
 		19: "REASON_HISTORY_GONE",
+		24: "REASON_CUT_LOST",
 		32: "REASON_LEADERSHIP_LOST",
 		33: "REASON_DEADLINE_PASSED",
 		34: "REASON_CONNECTION_LOST",
@@ -378,6 +446,7 @@ var (
 		"REASON_CLOCK_SKEW":        17,
 		"REASON_TOO_STALE":         18,
 		"REASON_HISTORY_GONE":      19,
+		"REASON_CUT_LOST":          24,
 		"REASON_LEADERSHIP_LOST":   32,
 		"REASON_DEADLINE_PASSED":   33,
 		"REASON_CONNECTION_LOST":   34,
@@ -400,11 +469,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[4]
+	return &file_kvpb_kv_proto_enumTypes[5]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -413,7 +482,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -5828,6 +5897,549 @@ func (x *FeedPageResponse) GetHint() uint64 {
 	return 0
 }
 
+type CreateCutRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateCutRequest) Reset() {
+	*x = CreateCutRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateCutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateCutRequest) ProtoMessage() {}
+
+func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
+func (*CreateCutRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+}
+
+type CreateCutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names the cut. It grants no rights.
+	Token []byte `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The moment, by the router's clock, since 1970.
+	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The longest time for which a shard held writes back in the successful attempt.
+	PauseMs       uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateCutResponse) Reset() {
+	*x = CreateCutResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateCutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateCutResponse) ProtoMessage() {}
+
+func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
+func (*CreateCutResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *CreateCutResponse) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *CreateCutResponse) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *CreateCutResponse) GetPauseMs() uint32 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// ScanCutRequest is no field of ScanRequest, because older routers would ignore that.
+type ScanCutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Cannot be stale. Absent: all keys.
+	Scan          *ScanRequest `protobuf:"bytes,2,opt,name=scan,proto3" json:"scan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanCutRequest) Reset() {
+	*x = ScanCutRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanCutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanCutRequest) ProtoMessage() {}
+
+func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
+func (*ScanCutRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *ScanCutRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *ScanCutRequest) GetScan() *ScanRequest {
+	if x != nil {
+		return x.Scan
+	}
+	return nil
+}
+
+type ReleaseCutRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseCutRequest) Reset() {
+	*x = ReleaseCutRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseCutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseCutRequest) ProtoMessage() {}
+
+func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *ReleaseCutRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type ReleaseCutResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseCutResponse) Reset() {
+	*x = ReleaseCutResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseCutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseCutResponse) ProtoMessage() {}
+
+func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+}
+
+// CutToken is the content of a cut's token, which is opaque to clients.
+type CutToken struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Cut     uint64                 `protobuf:"fixed64,2,opt,name=cut,proto3" json:"cut,omitempty"`
+	// By ascending range. Together they have every hash.
+	Pins          []*CutPin `protobuf:"bytes,3,rep,name=pins,proto3" json:"pins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutToken) Reset() {
+	*x = CutToken{}
+	mi := &file_kvpb_kv_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutToken) ProtoMessage() {}
+
+func (x *CutToken) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
+func (*CutToken) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *CutToken) GetCluster() uint64 {
+	if x != nil {
+		return x.Cluster
+	}
+	return 0
+}
+
+func (x *CutToken) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
+func (x *CutToken) GetPins() []*CutPin {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+// CutPin says which store has the snapshot of one shard.
+type CutPin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Range *metapb.HashRange      `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Store uint64                 `protobuf:"varint,3,opt,name=store,proto3" json:"store,omitempty"`
+	// Of the last log entry in the snapshot.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutPin) Reset() {
+	*x = CutPin{}
+	mi := &file_kvpb_kv_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutPin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutPin) ProtoMessage() {}
+
+func (x *CutPin) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
+func (*CutPin) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *CutPin) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *CutPin) GetRange() *metapb.HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *CutPin) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *CutPin) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type CutStepRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Random, drawn for each attempt.
+	Cut           uint64  `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
+	Step          CutStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.CutStep" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutStepRequest) Reset() {
+	*x = CutStepRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutStepRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutStepRequest) ProtoMessage() {}
+
+func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
+func (*CutStepRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *CutStepRequest) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
+func (x *CutStepRequest) GetStep() CutStep {
+	if x != nil {
+		return x.Step
+	}
+	return CutStep_CUT_STEP_UNSPECIFIED
+}
+
+type CutStepResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The store that answers.
+	Store uint64 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	// Of a pin: the last log entry in the snapshot.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Of a confirmation: for how long writes were held back.
+	PauseMs       uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutStepResponse) Reset() {
+	*x = CutStepResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutStepResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutStepResponse) ProtoMessage() {}
+
+func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
+func (*CutStepResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *CutStepResponse) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *CutStepResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CutStepResponse) GetPauseMs() uint32 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// PinPageRequest asks a store for a page of the snapshot that it took of a shard for a cut.
+type PinPageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cut   uint64                 `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
+	// As in the response to the pin.
+	Index         uint64           `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Page          *ScanPageRequest `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinPageRequest) Reset() {
+	*x = PinPageRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinPageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinPageRequest) ProtoMessage() {}
+
+func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
+func (*PinPageRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *PinPageRequest) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
+func (x *PinPageRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *PinPageRequest) GetPage() *ScanPageRequest {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
 // unchanged.
 type Session struct {
@@ -5847,7 +6459,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +6471,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +6484,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -5914,7 +6526,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +6538,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6551,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -5988,6 +6600,8 @@ type Request struct {
 	//	*Request_TxnForget
 	//	*Request_Fetch
 	//	*Request_OpenTxns
+	//	*Request_CutStep
+	//	*Request_PinPage
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -6000,7 +6614,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6626,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6639,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Request) GetId() uint64 {
@@ -6254,6 +6868,24 @@ func (x *Request) GetOpenTxns() *OpenTxnsRequest {
 	return nil
 }
 
+func (x *Request) GetCutStep() *CutStepRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_CutStep); ok {
+			return x.CutStep
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetPinPage() *PinPageRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_PinPage); ok {
+			return x.PinPage
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -6360,6 +6992,14 @@ type Request_OpenTxns struct {
 	OpenTxns *OpenTxnsRequest `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
 }
 
+type Request_CutStep struct {
+	CutStep *CutStepRequest `protobuf:"bytes,40,opt,name=cut_step,json=cutStep,proto3,oneof"`
+}
+
+type Request_PinPage struct {
+	PinPage *PinPageRequest `protobuf:"bytes,41,opt,name=pin_page,json=pinPage,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -6404,6 +7044,10 @@ func (*Request_Fetch) isRequest_Call() {}
 
 func (*Request_OpenTxns) isRequest_Call() {}
 
+func (*Request_CutStep) isRequest_Call() {}
+
+func (*Request_PinPage) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -6437,6 +7081,8 @@ type Response struct {
 	//	*Response_TxnForget
 	//	*Response_Fetch
 	//	*Response_OpenTxns
+	//	*Response_CutStep
+	//	*Response_PinPage
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6444,7 +7090,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6456,7 +7102,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +7115,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Response) GetId() uint64 {
@@ -6700,6 +7346,24 @@ func (x *Response) GetOpenTxns() *OpenTxnsResponse {
 	return nil
 }
 
+func (x *Response) GetCutStep() *CutStepResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_CutStep); ok {
+			return x.CutStep
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetPinPage() *ScanPageResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_PinPage); ok {
+			return x.PinPage
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -6796,6 +7460,14 @@ type Response_OpenTxns struct {
 	OpenTxns *OpenTxnsResponse `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
 }
 
+type Response_CutStep struct {
+	CutStep *CutStepResponse `protobuf:"bytes,40,opt,name=cut_step,json=cutStep,proto3,oneof"`
+}
+
+type Response_PinPage struct {
+	PinPage *ScanPageResponse `protobuf:"bytes,41,opt,name=pin_page,json=pinPage,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -6842,6 +7514,10 @@ func (*Response_Fetch) isResponse_Answer() {}
 
 func (*Response_OpenTxns) isResponse_Answer() {}
 
+func (*Response_CutStep) isResponse_Answer() {}
+
+func (*Response_PinPage) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -6851,7 +7527,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +7539,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6876,7 +7552,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -6895,7 +7571,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6907,7 +7583,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6920,7 +7596,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -6944,7 +7620,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7632,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7645,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -7026,7 +7702,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7038,7 +7714,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7051,7 +7727,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -7151,7 +7827,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7163,7 +7839,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7176,7 +7852,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -7607,7 +8283,38 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\x04R\x04hint\"\x88\x01\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\"\x12\n" +
+	"\x10CreateCutRequest\"]\n" +
+	"\x11CreateCutResponse\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12\x17\n" +
+	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\x12\x19\n" +
+	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"V\n" +
+	"\x0eScanCutRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12.\n" +
+	"\x04scan\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ScanRequestR\x04scan\")\n" +
+	"\x11ReleaseCutRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\"\x14\n" +
+	"\x12ReleaseCutResponse\"a\n" +
+	"\bCutToken\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x10\n" +
+	"\x03cut\x18\x02 \x01(\x06R\x03cut\x12)\n" +
+	"\x04pins\x18\x03 \x03(\v2\x15.miruvor.kv.v1.CutPinR\x04pins\"|\n" +
+	"\x06CutPin\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x14\n" +
+	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"N\n" +
+	"\x0eCutStepRequest\x12\x10\n" +
+	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12*\n" +
+	"\x04step\x18\x02 \x01(\x0e2\x16.miruvor.kv.v1.CutStepR\x04step\"X\n" +
+	"\x0fCutStepResponse\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x19\n" +
+	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"l\n" +
+	"\x0ePinPageRequest\x12\x10\n" +
+	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
+	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -7615,7 +8322,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x8a\f\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x82\r\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -7649,10 +8356,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"txn_forget\x18\x19 \x01(\v2\x1f.miruvor.kv.v1.TxnForgetRequestH\x00R\ttxnForget\x123\n" +
 	"\x05fetch\x18\x1a \x01(\v2\x1b.miruvor.kv.v1.FetchRequestH\x00R\x05fetch\x12=\n" +
-	"\topen_txns\x18\x1b \x01(\v2\x1e.miruvor.kv.v1.OpenTxnsRequestH\x00R\bopenTxns\x120\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1e.miruvor.kv.v1.OpenTxnsRequestH\x00R\bopenTxns\x12:\n" +
+	"\bcut_step\x18( \x01(\v2\x1d.miruvor.kv.v1.CutStepRequestH\x00R\acutStep\x12:\n" +
+	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\xc0\v\n" +
+	"\x04call\"\xbb\f\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -7685,7 +8394,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"txn_forget\x18\x19 \x01(\v2 .miruvor.kv.v1.TxnForgetResponseH\x00R\ttxnForget\x124\n" +
 	"\x05fetch\x18\x1a \x01(\v2\x1c.miruvor.kv.v1.FetchResponseH\x00R\x05fetch\x12>\n" +
-	"\topen_txns\x18\x1b \x01(\v2\x1f.miruvor.kv.v1.OpenTxnsResponseH\x00R\bopenTxnsB\b\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1f.miruvor.kv.v1.OpenTxnsResponseH\x00R\bopenTxns\x12;\n" +
+	"\bcut_step\x18( \x01(\v2\x1e.miruvor.kv.v1.CutStepResponseH\x00R\acutStep\x12<\n" +
+	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPageB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -7747,13 +8458,20 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x13CHANGE_CAUSE_EXPIRE\x10\t\x12\x1d\n" +
 	"\x19CHANGE_CAUSE_DELETE_RANGE\x10\n" +
 	"\x12\x18\n" +
-	"\x14CHANGE_CAUSE_EXPIRED\x10\v*P\n" +
+	"\x14CHANGE_CAUSE_EXPIRED\x10\v*\x89\x01\n" +
+	"\aCutStep\x12\x18\n" +
+	"\x14CUT_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eCUT_STEP_DRAIN\x10\x01\x12\x10\n" +
+	"\fCUT_STEP_PIN\x10\x02\x12\x14\n" +
+	"\x10CUT_STEP_CONFIRM\x10\x03\x12\x12\n" +
+	"\x0eCUT_STEP_RENEW\x10\x04\x12\x14\n" +
+	"\x10CUT_STEP_RELEASE\x10\x05*P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
 	"\fKIND_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
-	"KIND_FAULT\x10\x03*\xb5\x05\n" +
+	"KIND_FAULT\x10\x03*\xca\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11REASON_NOT_LEADER\x10\x01\x12\x16\n" +
@@ -7775,7 +8493,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0fREASON_OVERFLOW\x10\x10\x12\x15\n" +
 	"\x11REASON_CLOCK_SKEW\x10\x11\x12\x14\n" +
 	"\x10REASON_TOO_STALE\x10\x12\x12\x17\n" +
-	"\x13REASON_HISTORY_GONE\x10\x13\x12\x1a\n" +
+	"\x13REASON_HISTORY_GONE\x10\x13\x12\x13\n" +
+	"\x0fREASON_CUT_LOST\x10\x18\x12\x1a\n" +
 	"\x16REASON_LEADERSHIP_LOST\x10 \x12\x1a\n" +
 	"\x16REASON_DEADLINE_PASSED\x10!\x12\x1a\n" +
 	"\x16REASON_CONNECTION_LOST\x10\"\x12\x1a\n" +
@@ -7783,7 +8502,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xd1\b\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xbd\n" +
+	"\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -7799,7 +8519,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x03Txn\x12\x19.miruvor.kv.v1.TxnRequest\x1a\x1a.miruvor.kv.v1.TxnResponse\x12A\n" +
 	"\x04Scan\x12\x1a.miruvor.kv.v1.ScanRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12V\n" +
 	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12D\n" +
-	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12?\n" +
+	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12N\n" +
+	"\tCreateCut\x12\x1f.miruvor.kv.v1.CreateCutRequest\x1a .miruvor.kv.v1.CreateCutResponse\x12G\n" +
+	"\aScanCut\x12\x1d.miruvor.kv.v1.ScanCutRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12Q\n" +
+	"\n" +
+	"ReleaseCut\x12 .miruvor.kv.v1.ReleaseCutRequest\x1a!.miruvor.kv.v1.ReleaseCutResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -7816,285 +8540,311 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(ChangeKind)(0),                // 1: miruvor.kv.v1.ChangeKind
 	(ChangeCause)(0),               // 2: miruvor.kv.v1.ChangeCause
-	(Kind)(0),                      // 3: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 4: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 5: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 6: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 7: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 8: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 9: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 10: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 11: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 12: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 13: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 14: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 15: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 16: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 17: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 18: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 19: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 20: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 21: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 22: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 23: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 24: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 25: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 26: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 27: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 28: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 29: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 30: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 31: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 32: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 33: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 34: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 35: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 36: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 37: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 38: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),        // 39: miruvor.kv.v1.LargeTxnRequest
-	(*LargeTxnResponse)(nil),       // 40: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 41: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 42: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 43: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 44: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 45: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 46: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 47: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 48: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 49: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 50: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 51: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 52: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 53: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 54: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 55: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 56: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 57: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 58: miruvor.kv.v1.FetchResponse
-	(*OpenTxnsRequest)(nil),        // 59: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 60: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 61: miruvor.kv.v1.OpenTxn
-	(*ScanRequest)(nil),            // 62: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 63: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 64: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 65: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 66: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 67: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 68: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 69: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 70: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 71: miruvor.kv.v1.WatchResponse
-	(*Change)(nil),                 // 72: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 73: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 74: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 75: miruvor.kv.v1.FeedPageResponse
-	(*Session)(nil),                // 76: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 77: miruvor.kv.v1.Target
-	(*Request)(nil),                // 78: miruvor.kv.v1.Request
-	(*Response)(nil),               // 79: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 80: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 81: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 82: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 83: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 84: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 85: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 86: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 87: miruvor.meta.v1.Peer
+	(CutStep)(0),                   // 3: miruvor.kv.v1.CutStep
+	(Kind)(0),                      // 4: miruvor.kv.v1.Kind
+	(Reason)(0),                    // 5: miruvor.kv.v1.Reason
+	(*Condition)(nil),              // 6: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                 // 7: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                  // 8: miruvor.kv.v1.Stale
+	(*Record)(nil),                 // 9: miruvor.kv.v1.Record
+	(*GetRequest)(nil),             // 10: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),            // 11: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),             // 12: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),            // 13: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),          // 14: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),         // 15: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),       // 16: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),      // 17: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),  // 18: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil), // 19: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),          // 20: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 21: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),        // 22: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),       // 23: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),          // 24: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),         // 25: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),        // 26: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),       // 27: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),         // 28: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),           // 29: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 30: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 31: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 32: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 33: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 34: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                // 35: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 36: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 37: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 38: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 39: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),        // 40: miruvor.kv.v1.LargeTxnRequest
+	(*LargeTxnResponse)(nil),       // 41: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 42: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 43: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 44: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 45: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 46: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 47: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 48: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 49: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 50: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 51: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 52: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 53: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 54: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 55: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 56: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 57: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 58: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 59: miruvor.kv.v1.FetchResponse
+	(*OpenTxnsRequest)(nil),        // 60: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 61: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 62: miruvor.kv.v1.OpenTxn
+	(*ScanRequest)(nil),            // 63: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 64: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 65: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 66: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 67: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 68: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 69: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 70: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 71: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 72: miruvor.kv.v1.WatchResponse
+	(*Change)(nil),                 // 73: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 74: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 75: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 76: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 77: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 78: miruvor.kv.v1.CreateCutResponse
+	(*ScanCutRequest)(nil),         // 79: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 80: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 81: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 82: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 83: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 84: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 85: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 86: miruvor.kv.v1.PinPageRequest
+	(*Session)(nil),                // 87: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 88: miruvor.kv.v1.Target
+	(*Request)(nil),                // 89: miruvor.kv.v1.Request
+	(*Response)(nil),               // 90: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 91: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 92: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 93: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 94: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 95: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 96: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 97: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 98: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
-	7,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	5,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	8,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	5,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	6,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	7,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	6,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	0,   // 15: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	5,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	27,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	10,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	83,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	5,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	6,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	8,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	13,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	15,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	17,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	21,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	23,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	28,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	83,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	14,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	16,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	18,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	22,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	24,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	29,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	30,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	31,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	5,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	30,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	34,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	35,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	35,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	83,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	31,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	37,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	36,  // 54: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	38,  // 55: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	36,  // 56: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	8,   // 57: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	43,  // 58: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	43,  // 59: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	41,  // 60: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	42,  // 61: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	44,  // 62: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	44,  // 63: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	41,  // 64: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	42,  // 65: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	47,  // 66: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	47,  // 67: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	41,  // 68: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	76,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	51,  // 70: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	56,  // 71: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	44,  // 72: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	41,  // 73: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	41,  // 74: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	41,  // 75: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	10,  // 76: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	61,  // 77: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	41,  // 78: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	7,   // 79: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	8,   // 80: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	76,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	7,   // 82: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	8,   // 83: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	72,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	6,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	28,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	11,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	94,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	6,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	7,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	14,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	16,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	18,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	20,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	22,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	24,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	29,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	94,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	15,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	17,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	19,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	21,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	23,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	25,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	30,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	31,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	32,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	6,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	31,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	35,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	36,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	36,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	94,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	11,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	32,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	38,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	37,  // 54: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	39,  // 55: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	37,  // 56: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	9,   // 57: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	44,  // 58: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	44,  // 59: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	42,  // 60: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 61: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	45,  // 62: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	45,  // 63: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	42,  // 64: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 65: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	48,  // 66: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	48,  // 67: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	42,  // 68: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	87,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	52,  // 70: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	57,  // 71: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	45,  // 72: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	42,  // 73: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	42,  // 74: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	42,  // 75: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	11,  // 76: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	62,  // 77: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	42,  // 78: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	8,   // 79: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	9,   // 80: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	87,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	8,   // 82: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	9,   // 83: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	73,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
 	1,   // 85: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	2,   // 86: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	73,  // 87: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	85,  // 88: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	73,  // 89: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 90: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	77,  // 91: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	9,   // 92: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	11,  // 93: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	13,  // 94: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	15,  // 95: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	66,  // 96: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	17,  // 97: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 98: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	21,  // 99: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	23,  // 100: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	32,  // 101: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	68,  // 102: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	28,  // 103: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	36,  // 104: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	74,  // 105: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	39,  // 106: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	45,  // 107: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	48,  // 108: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	52,  // 109: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	49,  // 110: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	54,  // 111: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	57,  // 112: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	59,  // 113: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	76,  // 114: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	83,  // 115: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	10,  // 116: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	12,  // 117: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	14,  // 118: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	16,  // 119: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	67,  // 120: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	18,  // 121: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 122: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	22,  // 123: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	24,  // 124: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	33,  // 125: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	69,  // 126: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	29,  // 127: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	38,  // 128: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	75,  // 129: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	40,  // 130: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	46,  // 131: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	50,  // 132: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	53,  // 133: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	50,  // 134: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	55,  // 135: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	58,  // 136: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	60,  // 137: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	78,  // 138: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	79,  // 139: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	3,   // 140: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	4,   // 141: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	82,  // 142: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	86,  // 143: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	84,  // 144: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	56,  // 145: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	85,  // 146: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	86,  // 147: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	87,  // 148: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	9,   // 149: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	11,  // 150: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	13,  // 151: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	15,  // 152: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	17,  // 153: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	19,  // 154: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	21,  // 155: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	23,  // 156: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	25,  // 157: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	32,  // 158: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	36,  // 159: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	62,  // 160: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	64,  // 161: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	70,  // 162: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	80,  // 163: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	80,  // 164: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	10,  // 165: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	12,  // 166: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	14,  // 167: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	16,  // 168: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	18,  // 169: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	20,  // 170: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	22,  // 171: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	24,  // 172: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	26,  // 173: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	33,  // 174: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	38,  // 175: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	63,  // 176: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	65,  // 177: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	71,  // 178: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	81,  // 179: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	81,  // 180: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	165, // [165:181] is the sub-list for method output_type
-	149, // [149:165] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	74,  // 87: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	96,  // 88: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	74,  // 89: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	63,  // 90: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	83,  // 91: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	96,  // 92: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	3,   // 93: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	67,  // 94: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	97,  // 95: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	88,  // 96: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	10,  // 97: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	12,  // 98: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	14,  // 99: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	16,  // 100: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	67,  // 101: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	18,  // 102: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	20,  // 103: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	22,  // 104: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	24,  // 105: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	33,  // 106: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	69,  // 107: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	29,  // 108: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	37,  // 109: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	75,  // 110: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	40,  // 111: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	46,  // 112: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	49,  // 113: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	53,  // 114: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	50,  // 115: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	55,  // 116: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	58,  // 117: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	60,  // 118: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	84,  // 119: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	86,  // 120: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	87,  // 121: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	94,  // 122: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	11,  // 123: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	13,  // 124: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	15,  // 125: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	17,  // 126: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	68,  // 127: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	19,  // 128: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	21,  // 129: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	23,  // 130: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	25,  // 131: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	34,  // 132: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	70,  // 133: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	30,  // 134: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	39,  // 135: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	76,  // 136: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	41,  // 137: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	47,  // 138: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	51,  // 139: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	54,  // 140: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	51,  // 141: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	56,  // 142: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	59,  // 143: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	61,  // 144: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	85,  // 145: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	68,  // 146: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	89,  // 147: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	90,  // 148: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	4,   // 149: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	5,   // 150: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	93,  // 151: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	97,  // 152: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	95,  // 153: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	57,  // 154: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	96,  // 155: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	97,  // 156: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	98,  // 157: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	10,  // 158: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	12,  // 159: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	14,  // 160: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	16,  // 161: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	18,  // 162: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	20,  // 163: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	22,  // 164: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	24,  // 165: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	26,  // 166: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	33,  // 167: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	37,  // 168: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	63,  // 169: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	65,  // 170: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	71,  // 171: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	77,  // 172: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	79,  // 173: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	80,  // 174: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	91,  // 175: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	91,  // 176: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	11,  // 177: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	13,  // 178: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	15,  // 179: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	17,  // 180: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	19,  // 181: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	21,  // 182: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	23,  // 183: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	25,  // 184: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	27,  // 185: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	34,  // 186: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	39,  // 187: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	64,  // 188: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	66,  // 189: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	72,  // 190: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	78,  // 191: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	64,  // 192: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	81,  // 193: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	92,  // 194: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	92,  // 195: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	177, // [177:196] is the sub-list for method output_type
+	158, // [158:177] is the sub-list for method input_type
+	158, // [158:158] is the sub-list for extension type_name
+	158, // [158:158] is the sub-list for extension extendee
+	0,   // [0:158] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -8148,7 +8898,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[73].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[83].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -8171,8 +8921,10 @@ func file_kvpb_kv_proto_init() {
 		(*Request_TxnForget)(nil),
 		(*Request_Fetch)(nil),
 		(*Request_OpenTxns)(nil),
+		(*Request_CutStep)(nil),
+		(*Request_PinPage)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[74].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[84].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -8196,14 +8948,16 @@ func file_kvpb_kv_proto_init() {
 		(*Response_TxnForget)(nil),
 		(*Response_Fetch)(nil),
 		(*Response_OpenTxns)(nil),
+		(*Response_CutStep)(nil),
+		(*Response_PinPage)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   80,
+			NumEnums:      6,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -35,6 +35,9 @@ const (
 	KV_Scan_FullMethodName           = "/miruvor.kv.v1.KV/Scan"
 	KV_DeleteRange_FullMethodName    = "/miruvor.kv.v1.KV/DeleteRange"
 	KV_Watch_FullMethodName          = "/miruvor.kv.v1.KV/Watch"
+	KV_CreateCut_FullMethodName      = "/miruvor.kv.v1.KV/CreateCut"
+	KV_ScanCut_FullMethodName        = "/miruvor.kv.v1.KV/ScanCut"
+	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -71,6 +74,13 @@ type KVClient interface {
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
 	// until the call ends. Needs feature level 5.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
+	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
+	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
+	CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error)
+	// Scan, of the keys as they were at a cut. Any router serves it.
+	ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
+	// Lets the stores discard what only the cut needs. Needs admin on all keys.
+	ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -251,9 +261,48 @@ func (c *kVClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.Cal
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
+func (c *kVClient) CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateCutResponse)
+	err := c.cc.Invoke(ctx, KV_CreateCut_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[3], KV_ScanCut_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ScanCutRequest, ScanResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_ScanCutClient = grpc.ServerStreamingClient[ScanResponse]
+
+func (c *kVClient) ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseCutResponse)
+	err := c.cc.Invoke(ctx, KV_ReleaseCut_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[3], KV_Stream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[4], KV_Stream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -297,6 +346,13 @@ type KVServer interface {
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
 	// until the call ends. Needs feature level 5.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
+	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
+	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
+	CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error)
+	// Scan, of the keys as they were at a cut. Any router serves it.
+	ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error
+	// Lets the stores discard what only the cut needs. Needs admin on all keys.
+	ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -351,6 +407,15 @@ func (UnimplementedKVServer) DeleteRange(*DeleteRangeRequest, grpc.ServerStreami
 }
 func (UnimplementedKVServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedKVServer) CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateCut not implemented")
+}
+func (UnimplementedKVServer) ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error {
+	return status.Error(codes.Unimplemented, "method ScanCut not implemented")
+}
+func (UnimplementedKVServer) ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseCut not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -607,6 +672,53 @@ func _KV_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
+func _KV_CreateCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateCutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).CreateCut(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_CreateCut_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).CreateCut(ctx, req.(*CreateCutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_ScanCut_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ScanCutRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(KVServer).ScanCut(m, &grpc.GenericServerStream[ScanCutRequest, ScanResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_ScanCutServer = grpc.ServerStreamingServer[ScanResponse]
+
+func _KV_ReleaseCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseCutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).ReleaseCut(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_ReleaseCut_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).ReleaseCut(ctx, req.(*ReleaseCutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -665,6 +777,14 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Txn",
 			Handler:    _KV_Txn_Handler,
 		},
+		{
+			MethodName: "CreateCut",
+			Handler:    _KV_CreateCut_Handler,
+		},
+		{
+			MethodName: "ReleaseCut",
+			Handler:    _KV_ReleaseCut_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -680,6 +800,11 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Watch",
 			Handler:       _KV_Watch_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ScanCut",
+			Handler:       _KV_ScanCut_Handler,
 			ServerStreams: true,
 		},
 		{

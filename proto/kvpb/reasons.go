@@ -168,6 +168,11 @@ var table = []Row{
 		"Watch again with the state first and without the token. If it happens often, read faster or raise the stores' `--feed-retain`.",
 	},
 	{
+		Reason_REASON_CUT_LOST, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusGone, "ERR", NoRetry,
+		"A cut cannot be read any more: it was released or not scanned for 2 minutes, or one of its stores restarted or ran short of disk space.",
+		"Create another cut and read it from the start. `miructl backup create` does so twice.",
+	},
+	{
 		Reason_REASON_LEADERSHIP_LOST, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", InSession,
 		"Leadership moved while the write was in the log.",
 		"Read the key to see whether it was applied, or repeat it if applying it twice does no harm.",

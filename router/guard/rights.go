@@ -117,6 +117,11 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.ScanPage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.span(access.Read, Span{r.GetScanPage().GetStart(), r.GetScanPage().GetEnd()})
 	},
+	request.CutStep: func(k check, _ *kvpb.Request) *kvpb.ErrorDetail { return k.span(access.Admin, Span{}) },
+	request.PinPage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
+		page := r.GetPinPage().GetPage()
+		return k.span(access.Read, Span{page.GetStart(), page.GetEnd()})
+	},
 	request.DeletePage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.span(access.Admin, Span{r.GetDeletePage().GetStart(), r.GetDeletePage().GetEnd()})
 	},

@@ -123,6 +123,10 @@ func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 func pageStale(r *kvpb.Request) *kvpb.Stale { return r.GetScanPage().GetStale() }
 func pageValueBytes(r *kvpb.Response) int   { return r.GetScanPage().SizeVT() }
 
+// PinPage.
+
+func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
+
 // FeedPage.
 
 func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }

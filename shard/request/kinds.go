@@ -53,6 +53,10 @@ const (
 	Fetch
 	// OpenTxns lists the prepared parts and the commits of one shard.
 	OpenTxns
+	// CutStep is one shard's step in making, keeping or releasing a cut.
+	CutStep
+	// PinPage is ScanPage of a shard as it was at a cut.
+	PinPage
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -80,6 +84,10 @@ func KindOf(r *kvpb.Request) Kind {
 		return DeletePage
 	case *kvpb.Request_FeedPage:
 		return FeedPage
+	case *kvpb.Request_CutStep:
+		return CutStep
+	case *kvpb.Request_PinPage:
+		return PinPage
 	case *kvpb.Request_LargeTxn:
 		return LargeTxn
 	case *kvpb.Request_TxnPrepare:
@@ -118,6 +126,10 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return DeletePage
 	case *kvpb.Response_FeedPage:
 		return FeedPage
+	case *kvpb.Response_CutStep:
+		return CutStep
+	case *kvpb.Response_PinPage:
+		return PinPage
 	case *kvpb.Response_LargeTxn:
 		return LargeTxn
 	case *kvpb.Response_TxnPrepare:
@@ -200,6 +212,16 @@ var kinds = [NumKinds]row{
 		name: "feed_page", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: feedValueBytes, omitValues: failRead,
+	},
+	CutStep: {
+		name: "cut_step", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	PinPage: {
+		name: "pin_page", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: pinValueBytes, omitValues: failRead,
 	},
 	LargeTxn: {
 		name:  "large_txn",
