@@ -1,0 +1,99 @@
+package transact
+
+import (
+	"cmp"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Config configures a Coordinator. Safety depends on none of its times.
+type Config struct {
+	// Limit bounds an attempt (X1), and each step that cleans up. Default 5 s.
+	Limit time.Duration
+	// FirstPause follows the first abort. Each further one doubles, up to MaxPause. Default 1 ms and
+	// 50 ms.
+	FirstPause, MaxPause time.Duration
+	// ResolveAfter is the age from which a lock counts as abandoned (X7). Default 500 ms.
+	ResolveAfter time.Duration
+	// Unavailable is how long a shard that lacks level 6 is not asked again (X13). Default 1 s.
+	Unavailable time.Duration
+	// Random is the source of IDs and pauses. It is required, and must be safe for the Coordinator's
+	// callers.
+	Random func() uint64
+}
+
+func (c Config) withDefaults() Config {
+	c.Limit = cmp.Or(c.Limit, 5*time.Second)
+	c.FirstPause = cmp.Or(c.FirstPause, time.Millisecond)
+	c.MaxPause = cmp.Or(c.MaxPause, 50*time.Millisecond)
+	c.ResolveAfter = cmp.Or(c.ResolveAfter, 500*time.Millisecond)
+	c.Unavailable = cmp.Or(c.Unavailable, time.Second)
+	return c
+}
+
+// Coordinator starts the machines of one router, and holds what they learn for each other. It is
+// safe for concurrent use.
+type Coordinator struct {
+	config Config
+	// aheadMs is by how much the stores' clocks are ahead of the router's.
+	aheadMs atomic.Int64
+	// unavailable maps the ID of a shard below level 6 to the time until which it is not asked.
+	unavailable sync.Map
+}
+
+// NewCoordinator returns a Coordinator that knows nothing of the stores yet.
+func NewCoordinator(c Config) *Coordinator { return &Coordinator{config: c.withDefaults()} }
+
+// IsAbandoned reports whether a lock is old enough to be resolved. A nil lock is not.
+func (c *Coordinator) IsAbandoned(lock *kvpb.TxnLock) bool {
+	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds())
+}
+
+// newAttempt draws an ID, and sets the limit by the stores' time (X1).
+func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAttempt {
+	id := make([]byte, 16)
+	binary.LittleEndian.PutUint64(id, c.config.Random())
+	binary.LittleEndian.PutUint64(id[8:], c.config.Random())
+	limit := now.Add(c.config.Limit).UnixMilli() + c.aheadMs.Load()
+	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
+}
+
+// syncClock adopts a store's time if that store refuses the limit of an attempt, and reports whether
+// it does. A late response shows a time that is too early, so a passed limit never sets the clock back.
+func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Time) bool {
+	ahead := int64(storeMs) - now.UnixMilli()
+	switch {
+	case storeMs == 0:
+		return false
+	case storeMs >= a.LimitMs:
+		c.aheadMs.Store(max(ahead, c.aheadMs.Load()))
+	case storeMs+command.MaxTxnAhead < a.LimitMs:
+		c.aheadMs.Store(ahead)
+	default:
+		return false
+	}
+	return true
+}
+
+// pause returns how long to wait after a number of earlier pauses. It is random, so that two
+// transactions that have aborted each other do not meet again.
+func (c *Coordinator) pause(before int) time.Duration {
+	p := min(c.config.MaxPause, c.config.FirstPause<<min(before, 16))
+	return p/2 + time.Duration(c.config.Random()%uint64(p))
+}
+
+func (c *Coordinator) markUnavailable(shard ident.ShardID, now time.Time) {
+	c.unavailable.Store(shard, now.Add(c.config.Unavailable))
+}
+
+func (c *Coordinator) isUnavailable(shard ident.ShardID, now time.Time) bool {
+	until, found := c.unavailable.Load(shard)
+	return found && now.Before(until.(time.Time))
+}
