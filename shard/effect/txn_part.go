@@ -40,7 +40,8 @@ type StepOutcome struct {
 type Lock struct {
 	command.Attempt
 	PreparedMs uint64
-	Hash       partition.Hash // of the key
+	Key        []byte
+	Hash       partition.Hash // of Key
 }
 
 // Branch is the outcome that one branch of a part will have. Its writes have no versions yet.

@@ -12,14 +12,25 @@ import (
 // deleteRange removes the first keys of a range. It merges the engine with the overlay, so the
 // result does not depend on where a replica ends its batches.
 //
-// Expired records are removed but not counted.
+// Expired records are removed but not counted. The step ends before a locked key, even an absent
+// one, which its transaction may have created already for all other shards (X6).
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
-	found, err := m.first(c.Key, c.Value, limit+1)
+	end, locked := c.Value, m.firstLock(c.Key, c.Value)
+	if locked != nil {
+		end = locked.key
+	}
+	found, err := m.first(c.Key, end, limit+1)
 	if err != nil {
 		return effect.Outcome{}, err
 	}
 	out := effect.Outcome{Applied: true}
+	if locked != nil {
+		if len(found) == 0 {
+			return m.refuseLocked(locked), nil
+		}
+		out.ResumeKey = string(locked.key)
+	}
 	for i := range found {
 		if i == limit {
 			out.ResumeKey = string(found[i].key)

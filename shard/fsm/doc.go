@@ -3,7 +3,7 @@
 //
 // What it stores depends on the entries alone (R38), never on a clock, a flag, the binary or
 // where batches end. It is part of the pure core (see package shard), and does not know the
-// Raft replica. A Machine belongs to one applier.
+// Raft replica. A Machine belongs to one applier; only its Txns are shared.
 //
 //	to change                                     edit
 //	what a command does; a range deletion         package effect; deleterange.go
@@ -20,5 +20,7 @@
 //	valid membership changes                      plan.go, configuration.go
 //	a split: its end; what a child inherits       split_end.go; split_inherit.go
 //	its copy; the writes during the copy          split_copy.go; split_track.go
+//	transactions over shards: their steps; locks  txn_steps.go; txn_locks.go
+//	what readers see of them; their records       txn_table.go; txn_format.go
 //	version numbers                               versions.go
 package fsm

@@ -108,7 +108,7 @@ const MaxReap = 256
 // Due returns a command that reaps the records expired by now, or nil if there are none. It
 // must not be called while a batch is open.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
-	if err := m.load(); err != nil || m.conf.End != nil {
+	if err := m.Load(); err != nil || m.conf.End != nil {
 		return nil, err
 	}
 	_, end := keys.Expiry.Bounds()
@@ -127,6 +127,9 @@ func (m *Machine) Due(now uint64) (*command.Command, error) {
 		if expiry > now || len(c.Writes) == MaxReap {
 			m.expiry.due = expiry
 			break
+		}
+		if m.skipsLocked(key, expiry) {
+			continue
 		}
 		if len(c.Writes) == 0 {
 			first = expiry

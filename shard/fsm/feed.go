@@ -254,7 +254,7 @@ type Trim struct {
 // PlanTrim finds the records that were closed before a time, or exceed a size. If the shard does
 // not record, these are all. It must not be called while a batch is open.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
-	if err := m.load(); err != nil {
+	if err := m.Load(); err != nil {
 		return Trim{}, err
 	}
 	f := &m.feed

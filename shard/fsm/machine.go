@@ -27,8 +27,8 @@ import (
 //  1. Apply, for each run. It evaluates the commands and sets the outcomes of their proposals.
 //  2. Flush, which adds the overlay, the sessions and the applied state to the batch.
 //  3. The engine's Commit.
-//  4. Committed, which empties the overlay. Before the commit, that would hide the batch's writes
-//     from the next command.
+//  4. Committed, which empties the overlay and releases locks. Before the commit, that would hide
+//     the batch's writes from the next command and from readers.
 //
 // Only then may it complete the proposals: a read that follows a response must find the write.
 //
@@ -53,10 +53,11 @@ type Machine struct {
 	expiry        expiries
 	sessions      sessions
 	feed          feed
+	txns          txns
 	evaluator     effect.Evaluator // on records; it counts the bytes that the current entry writes
 	savepoint     savepoint
 	bytesReturned int    // of previous values in the current entry's outcomes
-	loaded        bool   // expiries and sessions have been read
+	loaded        bool   // Load has run
 	changed       bool   // conf has changed since the last Flush
 	key           []byte // scratch
 	value         []byte // scratch
@@ -68,6 +69,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	s.Level = level.Of(s.Level)
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 	m.evaluator.Store = records{m}
+	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }
 
@@ -86,7 +88,7 @@ func (m *Machine) Close() { m.view.Release() }
 // Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
 // after the last run of a batch. An error is a fault: the store must stop.
 func (m *Machine) Apply(run *Run) error {
-	if err := m.load(); err != nil {
+	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
 	}
 	bound := run.Bound
@@ -129,6 +131,7 @@ func (m *Machine) Flush(b engine.Batch) error {
 	b.Put(m.view.Space(), keys.State, m.state.encode())
 	m.flushExpiryCount(b)
 	m.flushSessions(b)
+	m.flushTxns(b)
 	if m.feed.tailChanged || m.feed.boundsChanged {
 		m.flushFeed(b)
 	}
@@ -147,9 +150,9 @@ func (m *Machine) Flush(b engine.Batch) error {
 	return nil
 }
 
-// load reads expiries and sessions on first use, because only the applier may block on the
-// engine.
-func (m *Machine) load() error {
+// Load reads what the machine keeps in memory, unless it has done so. That waits for the first use,
+// because only the applier may block on the engine.
+func (m *Machine) Load() error {
 	if m.loaded {
 		return nil
 	}
@@ -162,7 +165,11 @@ func (m *Machine) load() error {
 	if err := m.loadFeed(); err != nil {
 		return err
 	}
+	if err := m.loadTxns(); err != nil {
+		return err
+	}
 	m.loaded = true
+	m.txns.table.loaded.Store(true)
 	return nil
 }
 
@@ -190,7 +197,12 @@ func (m *Machine) raiseFence(f command.Fence, run *Run) {
 }
 
 // Committed tells the machine that the batch has been written.
-func (m *Machine) Committed() { m.overlay.clear() }
+func (m *Machine) Committed() {
+	m.overlay.clear()
+	if len(m.txns.flushed) > 0 {
+		m.releaseParts()
+	}
+}
 
 func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) error {
 	if m.conf.End != nil {
@@ -244,6 +256,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 	}
 	m.sessions.finishEntry(m.state.Time)
+	m.dropLapsedAborts()
 	// A malformed entry has no effect on any replica. It can only result from memory corruption in
 	// the proposer.
 	invariant.True(len(proposals) == 0 || len(proposals) == n,
@@ -254,8 +267,11 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 // apply executes a command. Those that concern the whole shard are handled here, and all others
 // by the evaluator, which refuses what it does not know.
 func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
-	if m.evaluator.BytesWritten+m.bytesReturned >= command.MaxOutput && c.MayAmplify() {
+	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
+	}
+	if l := m.conflict(c); l != nil {
+		return m.refuseLocked(l), nil
 	}
 	switch c.Kind {
 	case command.Tick:
@@ -279,4 +295,10 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	m.overlay.accept()
 	m.bytesReturned += out.BytesReturned()
 	return out, nil
+}
+
+// exceedsEntryBudget reports whether a command must wait for a later entry, because the earlier
+// ones of this entry have produced too much.
+func (m *Machine) exceedsEntryBudget(c *command.Command) bool {
+	return m.evaluator.BytesWritten+m.bytesReturned >= command.MaxOutput && c.MayAmplify()
 }

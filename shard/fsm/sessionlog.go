@@ -21,11 +21,12 @@ import (
 //	  acknowledged, last: the highest that the client had sent by then
 //	  length, outcome; empty if it was too large to keep, or the record would be
 //
-// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else, 16 hashes), refusal u8, version,
-// expiry (of a Txn: its time), number (zigzag), length and text, the previous record, the number
+// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else, 16 hashes, 32 attempt), refusal u8,
+// version, expiry (of a Txn: its time), number (zigzag), length and text, the previous record, the number
 // of a batch's outcomes, and those, each with its length. The kind of the command is not stored,
 // and says what number and text mean (effect.Outcome.Result). From level 4 on, the outcome of a
-// batch that is not atomic ends with the hash of each key (u32).
+// batch that is not atomic ends with the hash of each key (u32). That of a TxnDecide ends with the
+// attempt's ID and the results of the other parts.
 const sessionFormat = 1
 
 var errShort = errors.New("truncated session record")
@@ -92,6 +93,7 @@ const (
 	outcomePrevious = 4
 	outcomeElse     = 8
 	outcomeHashes   = 16
+	outcomeAttempt  = 32
 )
 
 // appendOutcome encodes the outcome of c.
@@ -128,7 +130,7 @@ func appendOutcome(b []byte, c *command.Command, o *effect.Outcome) []byte {
 
 // timeField is the one time of an outcome that is stored.
 func timeField(kind command.Kind, o *effect.Outcome) *uint64 {
-	if kind == command.Txn {
+	if kind.HasBranches() {
 		return &o.Time
 	}
 	return &o.Expiry

@@ -127,6 +127,9 @@ func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now ui
 		e.last = max(client.last, e.last)
 	}
 	s.scratch = appendHashes(appendOutcome(s.scratch[:0], c, out), c, s.level)
+	if c.Kind == command.TxnDecide {
+		s.scratch = appendAttempt(s.scratch, c, out)
+	}
 	s.current.data = e.append(s.current.data, s.scratch)
 	s.insert(s.current, &e)
 }
@@ -300,6 +303,9 @@ func (s *sessions) raiseFloor(to uint64) {
 
 // applyOnce applies a command unless it is a duplicate.
 func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, error) {
+	if c.Step != nil {
+		return m.applyStep(c, index)
+	}
 	if c.Session.Client == 0 {
 		return m.apply(c)
 	}
@@ -307,7 +313,7 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 		return out, nil
 	}
 	out, err := m.apply(c)
-	if err == nil && out.Refusal != effect.EntryBudgetExceeded {
+	if err == nil && out.Refusal != effect.EntryBudgetExceeded && out.Refusal != effect.Locked {
 		m.sessions.record(c, &out, index, m.state.Time)
 	}
 	return out, err

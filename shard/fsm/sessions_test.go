@@ -111,7 +111,7 @@ func (x *attempt) check(t *rapid.T) (effects int) {
 
 // contents is all of the table, and all of the space.
 func (h *harness) contents() string {
-	if err := h.machine.load(); err != nil {
+	if err := h.machine.Load(); err != nil {
 		h.t.Fatal(err)
 	}
 	s := &h.machine.sessions
@@ -121,7 +121,7 @@ func (h *harness) contents() string {
 // A client that has acknowledged all its writes leaves only its latest record.
 func TestAcknowledgedOutcomesAreDropped(t *testing.T) {
 	m, b := emptyMachine(t)
-	if err := m.load(); err != nil {
+	if err := m.Load(); err != nil {
 		t.Fatal(err)
 	}
 	out := effect.Outcome{Applied: true, Version: 1<<48 | 5}

@@ -33,6 +33,9 @@ func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	if c.Fence.Less(m.conf.Fence) || uint64(c.Number) != m.conf.Index || m.conf.Joint() {
 		return
 	}
+	if c.Kind == command.EndShard && m.hasParts() { // a part and its locks are never divided (X11)
+		return
+	}
 	m.raiseFence(c.Fence, run)
 	if c.Kind == command.Mark {
 		run.Marked = c.Value

@@ -17,7 +17,7 @@ import (
 // shard's end, or at the applied position in a forced recovery of a shard that has not ended here.
 // No batch may be open. A second call writes the same again.
 func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.PeerID) (State, Configuration, error) {
-	if err := m.load(); err != nil {
+	if err := m.Load(); err != nil {
 		return State{}, Configuration{}, err
 	}
 	state := State{
@@ -77,6 +77,12 @@ func appendHashes(outcome []byte, c *command.Command, l level.Level) []byte {
 // parseRetry decodes the stored outcome for a retry. After a split, the retry of a batch has only
 // the writes in the child's range, and gets only their results.
 func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Outcome {
+	if retry.Step != nil {
+		return parseStepRetry(stored)
+	}
+	if len(stored) > 0 && stored[0]&outcomeAttempt != 0 { // it has only the results of the home
+		return effect.Outcome{Refusal: effect.SessionExpired}
+	}
 	if l < level.Split || !divisible(retry) || len(stored) == 0 {
 		return parseOutcome(stored, retry)
 	}

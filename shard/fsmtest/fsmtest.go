@@ -44,9 +44,16 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	return &Shard{id: id, engine: e, view: view, machine: machine, changes: map[string]int{}}
 }
 
-// Do executes a get, a write, a batch, a Txn or a page of a range deletion at a time in ms since
-// 1970. It ignores the request's target. A write with a session takes effect once.
+// Do executes any request but the pages of scans and watches, at a time in ms since 1970. It
+// ignores the request's target. A write with a session takes effect once. A request at a lock is
+// refused at once.
 func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
+	if fetch := r.GetFetch(); fetch != nil {
+		return s.fetch(fetch, nowMs)
+	}
+	if list := r.GetOpenTxns(); list != nil {
+		return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: s.Txns().List(s.id, nowMs, list)}}
+	}
 	if r.GetGet() != nil {
 		txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(r)}}
 		response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)

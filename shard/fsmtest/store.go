@@ -25,6 +25,10 @@ type Options struct {
 	VersionBase uint64
 	// Now is the shard's clock; time.Now if nil.
 	Now func() time.Time
+	// Hashes is the range outside which transactions over shards are refused; all hashes if zero.
+	Hashes partition.Range
+	// Level is the shard's feature level, at least level.Txn; level.Newest if zero.
+	Level level.Level
 }
 
 // Store holds the data of every fake router and fake store in tests: a Shard with a lock, a
@@ -51,8 +55,9 @@ func NewStore(o Options) *Store {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	shard := newShard(cmp.Or(o.Shard, 1), fsm.State{Level: level.Newest, VersionBase: o.VersionBase})
-	return &Store{now: o.Now, shard: shard, hashes: partition.Whole, seen: map[attempt]bool{}, batches: map[attempt]storedBatch{}}
+	shard := newShard(cmp.Or(o.Shard, 1), fsm.State{Level: cmp.Or(o.Level, level.Newest), VersionBase: o.VersionBase})
+	hashes := cmp.Or(o.Hashes, partition.Whole)
+	return &Store{now: o.Now, shard: shard, hashes: hashes, seen: map[attempt]bool{}, batches: map[attempt]storedBatch{}}
 }
 
 func (s *Store) nowMs() uint64 { return uint64(s.now().UnixMilli()) }
@@ -61,6 +66,9 @@ func (s *Store) nowMs() uint64 { return uint64(s.now().UnixMilli()) }
 func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if d := s.check(r); d != nil {
+		return kvpb.ErrorResponse(d)
+	}
 	if page := r.GetScanPage(); page != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: s.scanPage(page)}}
 	}

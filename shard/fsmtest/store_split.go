@@ -12,8 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Child returns what a split makes of the store for one range: its records with those hashes, and
-// all its sessions. Versions and the time continue. The store itself does not change.
+// Child returns what a split makes of the store for one range: its records and decisions with those
+// hashes, and all its sessions. Versions and the time continue. The store itself does not change,
+// and must have no prepared part (X11).
 func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -24,6 +25,7 @@ func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 }
 
 func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
+	invariant.True(!s.Txns().Locked(), "fsmtest: shard %v splits with a prepared part", s.id)
 	child := newShard(id, s.machine.State())
 	owns := func(key []byte) bool { return hashes.Contains(partition.Of(key)) }
 	for key, n := range s.changes {
@@ -38,15 +40,10 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 	defer it.Close()
 	expiries := uint64(0)
 	for ok := it.First(); ok; ok = it.Next() {
-		switch prefix := keys.Prefix(it.Key()[0]); {
-		case prefix == keys.Data && !owns(keys.UserKey(it.Key())):
+		if hash, hashed := keys.HashOf(it.Key()); hashed && !hashes.Contains(hash) {
 			continue
-		case prefix == keys.Expiry:
-			_, key, _, err := keys.ParseExpiry(it.Key(), it.Value())
-			invariant.NoError(err, "parse an expiry")
-			if !owns(key) {
-				continue
-			}
+		}
+		if keys.Expiry.Has(it.Key()) {
 			expiries++
 		}
 		batch.Put(child.view.Space(), it.Key(), it.Value())
@@ -56,6 +53,7 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 		batch.Put(child.view.Space(), keys.ExpiryCount, binary.LittleEndian.AppendUint64(nil, expiries))
 	}
 	invariant.NoError(child.engine.Commit(batch, true), "write the child")
+	invariant.NoError(child.machine.Load(), "load the child")
 	return child
 }
 

@@ -7,6 +7,7 @@
 //	'd' + user key            a record, in raw key order
 //	'm' + name                the state machine's metadata
 //	's' + index               the outcomes of an entry's session writes
+//	't' + ...                 prepared parts and decisions of transactions (txn.go)
 //	'x' + expiry + user key   when a record expires, in order of time
 //
 // Indexes and expiries are big-endian u64. A new prefix needs a feature level (L3).
@@ -27,6 +28,7 @@ const (
 	Data    Prefix = 'd'
 	Meta    Prefix = 'm'
 	Session Prefix = 's'
+	Txn     Prefix = 't'
 	Expiry  Prefix = 'x'
 )
 

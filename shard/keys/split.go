@@ -15,7 +15,8 @@ func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
 		return partition.Of(key[expiryHeadBytes:]), true
 	}
-	return 0, false
+	hash, _, hashed = ParseDecision(key)
+	return hash, hashed
 }
 
 // Has reports whether an engine key begins with the prefix.

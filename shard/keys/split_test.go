@@ -14,7 +14,9 @@ import (
 // A split would silently drop the records under a prefix that it does not know.
 func TestASplitKnowsEveryPrefix(t *testing.T) {
 	user := []byte("{tag}key")
-	hashed := map[string][]byte{"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user)}
+	hashed := map[string][]byte{
+		"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user), "Txn": AppendDecision(nil, partition.Of(user), [16]byte{1}),
+	}
 	// Package fsm decides on these.
 	whole := map[string][]byte{"Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
 	for name, key := range hashed {
@@ -26,6 +28,9 @@ func TestASplitKnowsEveryPrefix(t *testing.T) {
 		if _, ok := HashOf(key); ok {
 			t.Errorf("%s is hashed", name)
 		}
+	}
+	if _, ok := HashOf(AppendPart(nil, [16]byte{1}, 0)); ok {
+		t.Error("a prepared part is hashed")
 	}
 	names := prefixNames(t)
 	if len(names) != len(hashed)+len(whole) {

@@ -1,0 +1,214 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A part is stored as a log entry of its TxnPrepare without the session, whose header has the
+// shard's time and level. It is cut into pieces, because a record must fit a message of a snapshot.
+//
+// A decision: format u8, flags u8 (1 committed, 2 else), the limit and the shard's time (uvarints),
+// and until the end the participants (u32).
+const (
+	pieceBytes = 1 << 20
+
+	decisionFormat    = 1
+	decisionCommitted = 1
+	decisionElse      = 2
+)
+
+func encodePart(c *command.Command, nowMs uint64, l level.Level) []byte {
+	stored := *c
+	stored.Session = command.Session{}
+	return stored.AppendTo(command.AppendHeader(nil, command.Header{Time: nowMs, Count: 1, Level: l}))
+}
+
+func decodePart(data []byte) (h command.Header, c command.Command, err error) {
+	h, d, err := command.Decode(data)
+	if err == nil && (!d.Next(&c) || c.Kind != command.TxnPrepare) {
+		err = cmp.Or(d.Err(), errors.New("it holds no TxnPrepare"))
+	}
+	return h, c, err
+}
+
+// parsePart returns the part that is stored as data, which it keeps.
+func (m *Machine) parsePart(data []byte) (*Part, error) {
+	h, c, err := decodePart(data)
+	if err != nil {
+		return nil, fmt.Errorf("a prepared part: %w", err)
+	}
+	p := &Part{Attempt: c.Step.Attempt, PreparedMs: h.Time, Hash: partition.Of(c.Writes[0].Key), data: data}
+	return p, m.findLocks(p, &c)
+}
+
+func (d *Decision) appendTo(b []byte) []byte {
+	var flags byte
+	if d.Committed {
+		flags |= decisionCommitted
+	}
+	if d.Else {
+		flags |= decisionElse
+	}
+	b = binary.AppendUvarint(append(b, decisionFormat, flags), d.Limit)
+	b = binary.AppendUvarint(b, d.DecidedMs)
+	for _, hash := range d.Participants {
+		b = binary.LittleEndian.AppendUint32(b, uint32(hash))
+	}
+	return b
+}
+
+func parseDecision(a command.Attempt, value []byte) (*Decision, error) {
+	if err := keys.CheckFormat(value, decisionFormat); err != nil {
+		return nil, fmt.Errorf("the decision on transaction %v: %w", a.ID, err)
+	}
+	r := parser{rest: value[1:]}
+	flags := r.byte()
+	a.Limit = r.uvarint()
+	d := &Decision{Attempt: a, DecidedMs: r.uvarint(), Committed: flags&decisionCommitted != 0, Else: flags&decisionElse != 0}
+	if r.short || len(r.rest)%4 != 0 {
+		return nil, fmt.Errorf("the decision on transaction %v is truncated", a.ID)
+	}
+	for hash := range slices.Chunk(r.rest, 4) {
+		d.Participants = append(d.Participants, partition.Hash(binary.LittleEndian.Uint32(hash)))
+	}
+	return d, nil
+}
+
+// decisionChange is a decision to write or delete.
+type decisionChange struct {
+	*Decision
+	removed bool
+}
+
+// flushTxns writes what the batch has changed in the table. A part that is prepared and finished
+// within the batch is never written.
+func (m *Machine) flushTxns(b engine.Batch) {
+	t, space := &m.txns, m.view.Space()
+	if len(t.finished)+len(t.fresh)+len(t.decisions) == 0 {
+		return
+	}
+	for _, p := range t.finished {
+		for piece := 0; p.persisted && piece*pieceBytes < len(p.data); piece++ {
+			m.key = keys.AppendPart(m.key[:0], p.ID, uint8(piece))
+			b.Delete(space, m.key)
+		}
+	}
+	for _, p := range t.fresh {
+		p.persisted = !p.finished
+		for piece := 0; p.persisted && piece*pieceBytes < len(p.data); piece++ {
+			m.key = keys.AppendPart(m.key[:0], p.ID, uint8(piece))
+			b.Put(space, m.key, p.data[piece*pieceBytes:min((piece+1)*pieceBytes, len(p.data))])
+		}
+	}
+	for _, change := range t.decisions {
+		m.key = keys.AppendDecision(m.key[:0], change.Home, change.ID)
+		if change.removed {
+			b.Delete(space, m.key)
+			continue
+		}
+		m.value = change.appendTo(m.value[:0])
+		b.Put(space, m.key, m.value)
+	}
+	t.flushed = append(t.flushed, t.finished...)
+	t.finished, t.fresh, t.decisions = emptied(t.finished), emptied(t.fresh), emptied(t.decisions)
+}
+
+func emptied[T any](s []T) []T {
+	clear(s)
+	return s[:0]
+}
+
+// loadTxns reads the table back.
+func (m *Machine) loadTxns() error {
+	if m.state.Level < level.Transactions {
+		return nil
+	}
+	stored, err := m.readTxns()
+	if err != nil {
+		return err
+	}
+	parts := make([]*Part, len(stored))
+	for i, data := range stored {
+		if parts[i], err = m.parsePart(data); err != nil {
+			return err
+		}
+		parts[i].persisted = true
+	}
+	slices.SortStableFunc(parts, func(a, b *Part) int { return cmp.Compare(a.PreparedMs, b.PreparedMs) })
+	for _, p := range parts {
+		m.txns.table.addPart(p)
+	}
+	return nil
+}
+
+// readTxns adds the stored decisions to the table, and returns the data of each part.
+func (m *Machine) readTxns() (parts [][]byte, err error) {
+	it, err := m.view.Iterate(keys.Txn.Bounds())
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	for ok := it.First(); ok; ok = it.Next() {
+		home, id, isDecision := keys.ParseDecision(it.Key())
+		piece, isPart := keys.ParsePart(it.Key())
+		switch {
+		case isDecision:
+			d, err := parseDecision(command.Attempt{ID: id, Home: home}, it.Value())
+			if err != nil {
+				return nil, err
+			}
+			m.txns.index(d)
+		case isPart && piece == 0:
+			parts = append(parts, bytes.Clone(it.Value()))
+		case isPart && len(parts) > 0:
+			parts[len(parts)-1] = append(parts[len(parts)-1], it.Value()...)
+		default:
+			return nil, fmt.Errorf("the key %x of a transaction's record is malformed", it.Key())
+		}
+	}
+	return parts, it.Err()
+}
+
+// appendAttempt completes the stored outcome of a TxnDecide with the attempt's ID and the results of
+// the other parts. Without those a retry could not be answered, so only the sequence is stored.
+func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []byte {
+	others := c.Step.OthersOf(out.Else).Results
+	if len(others) == 0 {
+		return outcome[:0]
+	}
+	outcome[0] |= outcomeAttempt
+	return append(append(outcome, c.Step.ID[:]...), others...)
+}
+
+// parseStepRetry decodes a stored outcome for a step. It may be that of a Txn or a Batch from before
+// a split, with operations that the step does not name (X10).
+func parseStepRetry(stored []byte) effect.Outcome {
+	if len(stored) == 0 {
+		return effect.Outcome{Refusal: effect.SessionExpired}
+	}
+	r := parser{rest: stored}
+	result := r.outcomeHead(command.TxnDecide)
+	for n := r.uvarint(); n > 0 && !r.short; n-- {
+		result.Writes = append(result.Writes, parseOutcome(r.bytes(), &command.Command{Kind: effect.AnyKind}))
+	}
+	decided := &effect.StepOutcome{Result: &result}
+	if stored[0]&outcomeAttempt != 0 {
+		copy(decided.ResultOf[:], r.next(uint64(len(decided.ResultOf))))
+		decided.Others = bytes.Clone(r.rest)
+	}
+	invariant.True(!r.short, "cannot decode a stored outcome: %x", stored)
+	return effect.Outcome{Step: decided}
+}

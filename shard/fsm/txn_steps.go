@@ -1,0 +1,288 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// txns is a shard's side of transactions over shards (docs/internals/transactions.md).
+//
+// As a participant, the shard stores a part at TxnPrepare and locks its keys until TxnFinish. As the
+// home, it decides in one entry: a TxnDecide that commits, or whichever TxnDecide or TxnAbort comes
+// first and aborts. Every later step for that attempt gets the same answer.
+//
+// Invariants:
+//
+//   - No command changes a locked key, and a part runs by the time and level of its prepare. It
+//     therefore has the results that TxnPrepare reported.
+//   - An attempt that was reported as aborted never commits. Its record says so until its limit, and
+//     the shard's time from then on.
+//   - A decision to commit is deleted only by TxnForget.
+//   - A command that meets a lock leaves no trace, not even in its session.
+type txns struct {
+	table  *Txns
+	limits txnLimits
+	// aborts are the decisions to abort, by ascending limit.
+	aborts []*Decision
+	// firstSkipped is the lowest expiry that Due has left out because of a lock; zero for none.
+	firstSkipped uint64
+
+	// What the next Flush writes and deletes.
+	fresh, finished []*Part
+	decisions       []decisionChange
+	// flushed are the finished parts that Committed releases.
+	flushed []*Part
+}
+
+// txnLimits bound the table of a shard (X3). They decide outcomes, so they belong to the feature level.
+type txnLimits struct{ parts, partBytes, decisions int }
+
+var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, decisions: 65536}
+
+// Txns returns the table of open transactions, which stays the same for the life of the machine.
+func (m *Machine) Txns() *Txns { return m.txns.table }
+
+// applyStep is applyOnce for the steps of a transaction. Each uses its session in its own way (X10).
+func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcome, err error) {
+	if m.exceedsEntryBudget(c) {
+		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
+	}
+	switch c.Kind {
+	case command.TxnPrepare:
+		out, err = m.prepare(c, index)
+	case command.TxnDecide:
+		out, err = m.decide(c, index)
+	case command.TxnAbort:
+		decided, _ := m.recall(c)
+		out = m.abortUnlessCommitted(c, decided)
+	case command.TxnFinish:
+		out, err = m.finish(c.Step)
+	case command.TxnForget:
+		out = m.forget(c.Step.Forget)
+	default:
+		out.Refusal = effect.Unsupported
+	}
+	m.overlay.accept()
+	m.bytesReturned += out.BytesReturned()
+	return out, err
+}
+
+// prepare applies a TxnPrepare (X3). Its session holds no results: while the part exists, they can
+// be computed again.
+func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, error) {
+	t := &m.txns
+	if p := t.table.prepared[c.Step.ID]; p != nil {
+		return m.evaluatePart(p, (*effect.Evaluator).Prepare)
+	}
+	if _, known := m.lookupStep(c); known {
+		return effect.Outcome{Refusal: effect.PartGone}, nil
+	}
+	if l := m.conflict(c); l != nil {
+		return m.refuseLocked(l), nil
+	}
+	p, err := m.parsePart(encodePart(c, m.state.Time, m.state.Level))
+	if err != nil {
+		return effect.Outcome{}, err
+	}
+	if len(t.table.prepared) >= t.limits.parts || t.table.partBytes+p.Bytes() > t.limits.partBytes {
+		return effect.Outcome{Refusal: effect.TxnsFull}, nil
+	}
+	t.table.addPart(p)
+	t.fresh = append(t.fresh, p)
+	if c.Session.Client != 0 {
+		m.sessions.record(c, &effect.Outcome{Applied: true}, index, m.state.Time)
+	}
+	return m.evaluator.Prepare(c)
+}
+
+// decide applies a TxnDecide (X4).
+func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, error) {
+	decided, known := m.recall(c)
+	if known || c.Step.Limit <= m.state.Time {
+		return m.abortUnlessCommitted(c, decided), nil
+	}
+	if t := m.txns.table; len(t.commits)+len(t.aborts) >= m.txns.limits.decisions {
+		return effect.Outcome{Refusal: effect.TxnsFull}, nil
+	}
+	if l := m.conflict(c); l != nil {
+		decided.Lock = l.blocker().Lock()
+		return m.abortUnlessCommitted(c, decided), nil
+	}
+	result, err := m.runAtHome(c)
+	if err != nil {
+		return effect.Outcome{}, err
+	}
+	m.bytesReturned += result.BytesReturned()
+	if c.Session.Client != 0 {
+		m.sessions.record(c, &result, index, m.state.Time)
+	}
+	decided.Result, decided.ResultOf = &result, c.Step.ID
+	if result.Applied {
+		decided.Committed, decided.Else, decided.Participants = true, result.Else, c.Step.Participants
+		m.addDecision(&Decision{
+			Attempt: c.Step.Attempt, DecidedMs: m.state.Time, Committed: true, Else: result.Else, Participants: c.Step.Participants,
+		})
+	}
+	return m.abortUnlessCommitted(c, decided), nil
+}
+
+// runAtHome chooses the branch of the whole transaction, and runs the home's part of it.
+func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
+	compared, err := m.evaluator.Compare(c)
+	if err != nil {
+		return effect.Outcome{}, err
+	}
+	if !compared.Else && c.Step.Else {
+		compared.Else, compared.FailedHash = true, c.Step.Hash
+	}
+	result, err := m.evaluator.RunPart(c, compared.Else, c.Step.OthersOf(compared.Else))
+	result.FailedHash = compared.FailedHash
+	return result, err
+}
+
+// recall returns what the session and the records say of the attempt of a TxnDecide or TxnAbort,
+// and whether they say anything. A commit that is forgotten already is found in the session alone
+// (X10).
+func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known bool) {
+	stored, known := m.lookupStep(c)
+	decided = stored.Step
+	if decided == nil {
+		decided = &effect.StepOutcome{SessionExpired: known}
+	}
+	if decided.ResultOf == c.Step.ID && decided.Result.Applied {
+		decided.Committed, decided.Else = true, decided.Result.Else
+	}
+	d := m.txns.table.decision(c.Step.ID)
+	if d != nil && d.Committed {
+		decided.Committed, decided.Else, decided.Participants = true, d.Else, d.Participants
+	}
+	return decided, known || d != nil
+}
+
+func (m *Machine) lookupStep(c *command.Command) (stored effect.Outcome, known bool) {
+	if c.Session.Client == 0 {
+		return effect.Outcome{}, false
+	}
+	return m.sessions.lookup(c, m.state.Time)
+}
+
+// abortUnlessCommitted completes a TxnDecide or TxnAbort. It makes sure that an attempt which has
+// not committed never will.
+func (m *Machine) abortUnlessCommitted(c *command.Command, decided *effect.StepOutcome) effect.Outcome {
+	if !decided.Committed && c.Step.Limit > m.state.Time && m.txns.table.decision(c.Step.ID) == nil {
+		m.addDecision(&Decision{Attempt: c.Step.Attempt, DecidedMs: m.state.Time})
+	}
+	return effect.Outcome{Applied: true, Time: m.state.Time, Step: decided}
+}
+
+// finish applies a TxnFinish (X5).
+func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
+	p := m.txns.table.prepared[step.ID]
+	if p == nil {
+		return effect.Outcome{Applied: true}, nil
+	}
+	m.txns.table.finishPart(p)
+	m.txns.finished = append(m.txns.finished, p)
+	if !step.Commit {
+		return effect.Outcome{Applied: true}, nil
+	}
+	return m.evaluatePart(p, func(e *effect.Evaluator, c *command.Command) (effect.Outcome, error) {
+		return e.RunPart(c, step.Else, &command.Others{})
+	})
+}
+
+// evaluatePart passes the command of a stored part to an evaluator with the time and level of its
+// prepare.
+func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Command) (effect.Outcome, error)) (effect.Outcome, error) {
+	h, c, err := decodePart(p.data)
+	if err != nil {
+		return effect.Outcome{}, fmt.Errorf("transaction %v: %w", p.ID, err)
+	}
+	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: h.Time, level: h.Level}}
+	out, err := run(&e, &c)
+	m.evaluator.BytesWritten += e.BytesWritten
+	return out, err
+}
+
+// recordsAt is records with an earlier time and level.
+type recordsAt struct {
+	records
+	nowMs uint64
+	level level.Level
+}
+
+func (s recordsAt) Get(key []byte) (r *keys.Record, expired bool, err error) {
+	r, _, err = s.records.Get(key)
+	return r, r != nil && r.Expired(s.nowMs), err
+}
+
+func (s recordsAt) Now() uint64        { return s.nowMs }
+func (s recordsAt) Level() level.Level { return s.level }
+
+// forget applies a TxnForget (X8).
+func (m *Machine) forget(attempts []command.Attempt) effect.Outcome {
+	for i := range attempts {
+		if d := m.txns.table.commits[attempts[i].ID]; d != nil {
+			m.removeDecision(d)
+		}
+	}
+	return effect.Outcome{Applied: true}
+}
+
+// dropLapsedAborts deletes the decisions to abort whose limit has passed. The shard's time now
+// refuses those attempts (X8).
+func (m *Machine) dropLapsedAborts() {
+	t := &m.txns
+	for len(t.aborts) > 0 && t.aborts[0].Limit <= m.state.Time {
+		m.removeDecision(t.aborts[0])
+		t.aborts[0] = nil
+		t.aborts = t.aborts[1:]
+	}
+}
+
+func (m *Machine) addDecision(d *Decision) {
+	m.txns.index(d)
+	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d})
+}
+
+// index adds a decision to the table.
+func (t *txns) index(d *Decision) {
+	t.table.addDecision(d)
+	if !d.Committed {
+		at, _ := slices.BinarySearchFunc(t.aborts, d.Limit+1, func(d *Decision, limit uint64) int { return cmp.Compare(d.Limit, limit) })
+		t.aborts = slices.Insert(t.aborts, at, d)
+	}
+}
+
+func (m *Machine) removeDecision(d *Decision) {
+	m.txns.table.removeDecision(d)
+	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d, removed: true})
+}
+
+// releaseParts publishes the releases of a batch that has been committed. Records that expired
+// under a lock are then due again (X6).
+func (m *Machine) releaseParts() {
+	t := &m.txns
+	t.table.release(t.flushed)
+	clear(t.flushed)
+	t.flushed = t.flushed[:0]
+	if t.firstSkipped != 0 {
+		m.expiry.due = min(m.expiry.due, t.firstSkipped)
+		t.firstSkipped = 0
+	}
+}
+
+// skipsLocked reports whether Due must leave out an expired key, and remembers it for the release.
+func (m *Machine) skipsLocked(key []byte, expiry uint64) bool {
+	if m.lockOn(key, true) == nil {
+		return false
+	}
+	m.txns.firstSkipped = min(cmp.Or(m.txns.firstSkipped, expiry), expiry)
+	return true
+}

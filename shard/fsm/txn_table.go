@@ -1,0 +1,334 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Txns is the table of a shard's open transactions: its prepared parts with their locks, and its
+// decisions. It is the one piece of a Machine that other goroutines may use.
+//
+// A read does not pass through the applier, and yet must not see the old value of a key whose
+// transaction has committed elsewhere. The table is therefore ahead of the engine for locks and
+// behind it for releases (X6):
+//
+//   - A lock is visible from Apply on, before its batch is committed and its TxnPrepare answered.
+//   - A release is visible from Committed on, when the engine has the part's writes.
+//
+// Between its TxnFinish and Committed a part is *finished*. It still blocks readers, but no longer
+// the machine's own commands, whose outcomes must not depend on where a batch ends (R38).
+//
+// Only the applier writes, under mu. It reads without mu.
+type Txns struct {
+	loaded      atomic.Bool
+	locked      atomic.Bool // parts is not empty
+	releases    atomic.Uint64
+	lastRemoval atomic.Uint64
+
+	mu        sync.RWMutex
+	parts     []*Part                 // not released, oldest first
+	locks     map[string][]*lock      // of those parts, by key
+	prepared  map[command.TxnID]*Part // not finished
+	partBytes int                     // of prepared
+	commits   map[command.TxnID]*Decision
+	aborts    map[command.TxnID]*Decision
+}
+
+// Part is a prepared part of a transaction. Its exported fields do not change.
+type Part struct {
+	command.Attempt
+	// PreparedMs is the shard's time at the prepare.
+	PreparedMs uint64
+	// Hash is that of one of its keys.
+	Hash partition.Hash
+
+	data     []byte // as it is stored
+	locks    []lock // by key; the keys point into data
+	released atomic.Bool
+
+	// Owned by the applier.
+	persisted, finished bool
+}
+
+// lock is a part's hold on one key.
+type lock struct {
+	key       []byte
+	part      *Part
+	exclusive bool
+	// expiry is that of the record under a shared lock; zero if it does not expire after the prepare.
+	expiry uint64
+}
+
+// excludesReaders reports whether the lock counts as exclusive at a time. The holder of a shared
+// lock relies on a live record, so no other transaction may find that record expired (X3).
+func (l *lock) excludesReaders(nowMs uint64) bool {
+	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
+}
+
+func (l *lock) blocker() Blocker { return Blocker{Part: l.part, Hash: partition.Of(l.key), key: l.key} }
+
+// Released reports whether the part's locks are gone and its writes, if any, are readable.
+func (p *Part) Released() bool { return p.released.Load() }
+
+// Keys is the number of keys that the part locks.
+func (p *Part) Keys() int { return len(p.locks) }
+
+// lockBytes is about the memory of one lock. It belongs to the feature level, like maxPartBytes.
+const lockBytes = 128
+
+// Bytes is about the memory that the part holds.
+func (p *Part) Bytes() int { return len(p.data) + lockBytes*len(p.locks) }
+
+// locksFrom returns the part's locks on the keys from start on.
+func (p *Part) locksFrom(start []byte) []lock {
+	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key []byte) int { return bytes.Compare(l.key, key) })
+	return p.locks[at:]
+}
+
+// Decision is the home's record of whether an attempt has committed. It does not change.
+type Decision struct {
+	command.Attempt
+	DecidedMs       uint64
+	Committed, Else bool
+	// Participants has one hash of each other part of a commit.
+	Participants []partition.Hash
+}
+
+// Blocker is a part for which a request must wait.
+type Blocker struct {
+	Part *Part
+	// Hash is that of the locked key.
+	Hash partition.Hash
+	key  []byte
+}
+
+// Lock describes the blocker to a router.
+func (b Blocker) Lock() *effect.Lock {
+	return &effect.Lock{Attempt: b.Part.Attempt, PreparedMs: b.Part.PreparedMs, Hash: b.Hash, Key: b.key}
+}
+
+// Loaded reports whether the machine has read the table from its space. Until then the table is
+// empty, whatever is locked.
+func (t *Txns) Loaded() bool { return t.loaded.Load() }
+
+// Locked reports whether any key is locked. It costs one atomic load.
+func (t *Txns) Locked() bool { return t.locked.Load() }
+
+// Releases grows whenever a part is released.
+func (t *Txns) Releases() uint64 { return t.releases.Load() }
+
+// LastRemoval is a version since which no record has been removed. It is the stamp of a key that
+// has no record, if it is read after the record (X12).
+func (t *Txns) LastRemoval() uint64 { return t.lastRemoval.Load() }
+
+// BlockingRead appends the parts for which a read of a key must wait, at a time of the shard.
+func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, l := range t.locks[string(key)] {
+		if l.excludesReaders(nowMs) {
+			into = append(into, l.blocker())
+		}
+	}
+	return into
+}
+
+// BlockingRange is BlockingRead for all keys in [start, end), present or absent. An empty bound is
+// open. It appends each part once.
+func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []Blocker {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, p := range t.parts {
+		locks := p.locksFrom(start)
+		for i := 0; i < len(locks) && below(locks[i].key, end); i++ {
+			if locks[i].excludesReaders(nowMs) {
+				into = append(into, locks[i].blocker())
+				break
+			}
+		}
+	}
+	return into
+}
+
+// below reports whether a key precedes an upper bound, which is open if it is empty.
+func below(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+
+// Part returns the part of an attempt. It is nil if a command proposed now will not meet that part.
+func (t *Txns) Part(id command.TxnID) *Part {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.prepared[id]
+}
+
+// Parts returns the parts that are not released, oldest first.
+func (t *Txns) Parts() []*Part {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Clone(t.parts)
+}
+
+// Commits returns the decisions to commit, oldest first.
+func (t *Txns) Commits() []*Decision { return t.commitsUntil(command.MaxTime) }
+
+func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
+	t.mu.RLock()
+	for _, d := range t.commits {
+		if d.DecidedMs <= ms {
+			found = append(found, d)
+		}
+	}
+	t.mu.RUnlock()
+	slices.SortFunc(found, func(a, b *Decision) int {
+		return cmp.Or(cmp.Compare(a.DecidedMs, b.DecidedMs), bytes.Compare(a.ID[:], b.ID[:]))
+	})
+	return found
+}
+
+// TxnCounts is the size of a table.
+type TxnCounts struct{ Parts, Commits, Aborts, PartBytes int }
+
+// Counts returns the size of the table without scanning it.
+func (t *Txns) Counts() TxnCounts {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return TxnCounts{Parts: len(t.parts), Commits: len(t.commits), Aborts: len(t.aborts), PartBytes: t.partBytes}
+}
+
+// maxListed bounds the transactions in one list (X9).
+const maxListed = 256
+
+// List answers a request for the open transactions, with their ages at nowMs.
+func (t *Txns) List(shard ident.ShardID, nowMs uint64, r *kvpb.OpenTxnsRequest) *kvpb.OpenTxnsResponse {
+	counts := t.Counts()
+	list := &kvpb.OpenTxnsResponse{Parts: uint32(counts.Parts), Commits: uint32(counts.Commits)}
+	until := uint64(command.MaxTime)
+	if r.GetMinAgeMs() > 0 {
+		until = nowMs - min(nowMs, r.MinAgeMs)
+	}
+	var open []listed
+	for _, p := range t.Parts() {
+		if p.PreparedMs <= until {
+			open = append(open, listed{sinceMs: p.PreparedMs, part: p})
+		}
+	}
+	for _, d := range t.commitsUntil(until) {
+		open = append(open, listed{sinceMs: d.DecidedMs, commit: d})
+	}
+	slices.SortStableFunc(open, func(a, b listed) int { return cmp.Compare(a.sinceMs, b.sinceMs) })
+	for i := range min(len(open), int(cmp.Or(r.GetLimit(), maxListed)), maxListed) {
+		list.Txns = append(list.Txns, open[(int(r.GetSkip())+i)%len(open)].message(shard, nowMs))
+	}
+	return list
+}
+
+// listed is a part or a commit.
+type listed struct {
+	sinceMs uint64
+	part    *Part
+	commit  *Decision
+}
+
+func (l listed) message(shard ident.ShardID, nowMs uint64) *kvpb.OpenTxn {
+	m := &kvpb.OpenTxn{Shard: uint64(shard), AgeMs: nowMs - min(nowMs, l.sinceMs)}
+	var a command.Attempt
+	if p := l.part; p != nil {
+		a = p.Attempt
+		m.Hashes, m.Keys, m.Bytes = []uint32{uint32(p.Hash)}, uint32(p.Keys()), uint64(p.Bytes())
+	} else {
+		a = l.commit.Attempt
+		m.Committed, m.ElseBranch = true, l.commit.Else
+		for _, hash := range l.commit.Participants {
+			m.Hashes = append(m.Hashes, uint32(hash))
+		}
+	}
+	m.Attempt = &kvpb.TxnAttempt{Id: a.ID[:], Home: uint32(a.Home), LimitMs: a.Limit}
+	return m
+}
+
+// The methods below belong to the applier.
+
+func newTxns(version uint64) *Txns {
+	t := &Txns{
+		locks: map[string][]*lock{}, prepared: map[command.TxnID]*Part{},
+		commits: map[command.TxnID]*Decision{}, aborts: map[command.TxnID]*Decision{},
+	}
+	t.lastRemoval.Store(version)
+	return t
+}
+
+// addPart publishes the locks of a part.
+func (t *Txns) addPart(p *Part) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range p.locks {
+		key := string(p.locks[i].key)
+		t.locks[key] = append(t.locks[key], &p.locks[i])
+	}
+	t.parts = append(t.parts, p)
+	t.prepared[p.ID] = p
+	t.partBytes += p.Bytes()
+	t.locked.Store(true)
+}
+
+// finishPart ends a part for the machine. Readers wait until release.
+func (t *Txns) finishPart(p *Part) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p.finished = true
+	delete(t.prepared, p.ID)
+	t.partBytes -= p.Bytes()
+}
+
+// release removes the locks of finished parts.
+func (t *Txns) release(finished []*Part) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range finished {
+		for i := range p.locks {
+			t.unlock(&p.locks[i])
+		}
+		p.released.Store(true)
+	}
+	t.parts = slices.DeleteFunc(t.parts, (*Part).Released)
+	t.locked.Store(len(t.parts) > 0)
+	t.releases.Add(uint64(len(finished)))
+}
+
+func (t *Txns) unlock(l *lock) {
+	holders := t.locks[string(l.key)]
+	if len(holders) == 1 {
+		delete(t.locks, string(l.key))
+		return
+	}
+	at := slices.Index(holders, l)
+	t.locks[string(l.key)] = slices.Delete(holders, at, at+1)
+}
+
+// decision returns the record of an attempt, or nil.
+func (t *Txns) decision(id command.TxnID) *Decision { return cmp.Or(t.commits[id], t.aborts[id]) }
+
+func (t *Txns) addDecision(d *Decision) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if d.Committed {
+		t.commits[d.ID] = d
+	} else {
+		t.aborts[d.ID] = d
+	}
+}
+
+func (t *Txns) removeDecision(d *Decision) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.commits, d.ID)
+	delete(t.aborts, d.ID)
+}

@@ -1,0 +1,94 @@
+package fsmtest
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Txns returns the shard's open transactions.
+func (s *Shard) Txns() *fsm.Txns { return s.machine.Txns() }
+
+// Txns returns the store's open transactions.
+func (s *Store) Txns() *fsm.Txns { return s.shard.Txns() }
+
+// fetch serves a Fetch. At a lock it fails at once.
+func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
+	if s.machine.State().Level < level.Transactions {
+		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
+	}
+	s.Apply(command.Command{Kind: command.Tick}, nowMs)
+	state := s.machine.State()
+	got := &kvpb.FetchResponse{Version: state.Version()}
+	room := min(int(cmp.Or(r.MaxBytes, command.MaxTxnReturned)), command.MaxTxnReturned)
+	for _, key := range r.Keys {
+		if blockers := s.Txns().BlockingRead(key, state.Time, nil); len(blockers) > 0 {
+			return kvpb.ErrorResponse(write.LockedError(blockers[0].Lock(), state.Time, s.id))
+		}
+		var read effect.Outcome
+		stamp := s.Txns().LastRemoval()
+		if record := s.record(key); record != nil {
+			stamp = record.Version
+			if !record.Expired(state.Time) {
+				read = effect.Outcome{Existed: true, Version: record.Version, Expiry: record.Expiry, Length: uint32(len(record.Value))}
+			}
+			if read.Existed && !r.OmitValues && len(record.Value) <= room {
+				read.Previous = record
+				room -= len(record.Value)
+			}
+		}
+		got.Records = append(got.Records, write.ReadResponse(&read, state.Time))
+		got.Stamps = append(got.Stamps, stamp)
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: got}}
+}
+
+// record returns the stored record of a key, expired or not, or nil.
+func (s *Shard) record(key []byte) *keys.Record {
+	value, ok, err := s.view.Get(keys.AppendData(nil, key))
+	invariant.NoError(err, "read a record")
+	if !ok {
+		return nil
+	}
+	record, err := keys.ParseRecord(value)
+	invariant.NoError(err, "parse a record")
+	return &record
+}
+
+// check refuses what a leader refuses before its log: a transaction outside the shard's range (T5),
+// a limit that is not near its clock (X1), and a page with a locked key (X6).
+func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
+	now := s.nowMs()
+	if page := r.GetScanPage(); page != nil {
+		if blockers := s.Txns().BlockingRange(page.Start, page.End, now, nil); len(blockers) > 0 {
+			return write.LockedError(blockers[0].Lock(), now, s.shard.id)
+		}
+	}
+	c, _ := write.CommandOf(r)
+	hashes := c.Hashes()
+	for _, key := range r.GetFetch().GetKeys() {
+		hashes = append(hashes, partition.Of(key))
+	}
+	for i := 0; c.Kind.Level() >= level.Transactions && i < len(c.Writes); i++ {
+		hashes = append(hashes, partition.Of(c.Writes[i].Key))
+	}
+	for _, hash := range hashes {
+		if !s.hashes.Contains(hash) {
+			return kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "hash %08x is outside the range %v of shard %v", uint32(hash), s.hashes, s.shard.id)
+		}
+	}
+	if c.Kind != command.TxnPrepare && c.Kind != command.TxnDecide || now < c.Step.Limit && c.Step.Limit <= now+command.MaxTxnAhead {
+		return nil
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_CLOCK_SKEW, "the transaction's limit is %d, and it is %d now", c.Step.Limit, now)
+	d.NowMs = now
+	return d
+}
