@@ -152,7 +152,7 @@ func (n *Node) openStore() error {
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond,
-		Log: n.config.Log, Metrics: n.config.Metrics,
+		Announce: n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {
 		return err

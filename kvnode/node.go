@@ -46,6 +46,7 @@ type Node struct {
 	transport *transport.Transport
 	snapshots *snapshot.Sender
 	store     *store.Store
+	announcer announcer
 	monitor   *monitor // set before phase becomes ""
 
 	// admitted is closed when the placement driver has accepted this boot.

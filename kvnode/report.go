@@ -103,6 +103,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		return
 	}
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
+	r.node.store.SetTxnSync(!o.TxnSyncOff)
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)

@@ -87,6 +87,7 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 		Name: "store", MaxInflight: maxInflightPerStream,
 		Stopping: s.node.stopping, Start: s.start,
 		Budget: &s.unsent, Cost: readBytes,
+		Opened: func(answers *callstream.Answers) func() { return s.node.announcer.add(answers) },
 	}
 	return serving.Serve(stream)
 }

@@ -42,7 +42,7 @@ type Answers struct {
 
 type answer struct {
 	response *kvpb.Response
-	slots    int // 1, or 0 for a GoAway
+	slots    int // 1, or 0 for a GoAway or another notice
 	bytes    int // of the call and the answer
 }
 
@@ -84,6 +84,18 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 // that the call had when it was started.
 func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 	a.push(answer{response, 1, response.SizeVT()}, callBytes)
+}
+
+// Notify queues a response with ID 0, which answers no call. It never blocks, and reports false
+// if the stream has ended or its caller is far behind in reading.
+func (a *Answers) Notify(notice *kvpb.Response) bool {
+	a.mu.Lock()
+	full := a.closed || a.bytes > maxStreamBytes
+	a.mu.Unlock()
+	if !full {
+		a.push(answer{notice, 0, notice.SizeVT()}, 0)
+	}
+	return !full
 }
 
 func (a *Answers) goAway(name string) {

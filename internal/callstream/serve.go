@@ -29,6 +29,9 @@ type Serving struct {
 	Stopping <-chan struct{}
 	// Start begins a batch of calls without blocking. Each needs exactly one Respond.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
+	// Opened, if not nil, gets the stream before its first call, to send notices. The function that
+	// it returns is called when the stream ends.
+	Opened func(answers *Answers) (closed func())
 }
 
 // Serve serves one stream. One goroutine reads and starts calls, this one
@@ -39,6 +42,10 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 	defer cancel()
 	answers := newAnswers(ctx, s)
 	defer answers.close()
+	if s.Opened != nil {
+		closed := s.Opened(answers)
+		defer closed()
+	}
 	go s.read(ctx, stream, answers) // ends with the stream, soon after this function returns
 
 	stopping := s.Stopping

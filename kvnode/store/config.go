@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -53,6 +54,9 @@ type Config struct {
 	// PeerLevel returns the newest feature level that another store has reported
 	// to this process, zero if none. Nil: shards keep their levels.
 	PeerLevel func(ident.StoreID) level.Level
+	// Announce sends a list of abandoned transactions to one router (X9). It must not block. Nil:
+	// only requests that meet their locks get them resolved.
+	Announce func(*kvpb.Response)
 	// Workers drive replicas: default half the cores, at least 1.
 	Workers int
 	// Readers serve reads: default the number of cores, at least 16, for they may
@@ -105,6 +109,14 @@ type Config struct {
 	// after the last: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
+	// LockWait is how long requests wait for one lock before they are answered with its details
+	// (X7): 500 ms.
+	LockWait time.Duration
+	// AbandonedAfter is the age from which leaders list a transaction for routers (X9), AnnounceEvery
+	// the interval of the lists: 3 s and 1 s.
+	AbandonedAfter, AnnounceEvery time.Duration
+	// MaxDrain bounds how long a shard refuses new parts for a split or a backup (X11): 1 s.
+	MaxDrain time.Duration
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
 	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
@@ -147,8 +159,15 @@ func (c Config) withDefaults() Config {
 	c.MaxShardBytes = cmp.Or(c.MaxShardBytes, 64<<20)
 	c.FeedRetain = cmp.Or(c.FeedRetain, DefaultFeedRetain)
 	c.FeedShardBytes = cmp.Or(c.FeedShardBytes, 64<<20)
+	c.LockWait = cmp.Or(c.LockWait, 500*time.Millisecond)
+	c.AbandonedAfter = cmp.Or(c.AbandonedAfter, 3*time.Second)
+	c.AnnounceEvery = cmp.Or(c.AnnounceEvery, time.Second)
+	c.MaxDrain = cmp.Or(c.MaxDrain, time.Second)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
+	}
+	if c.Announce == nil {
+		c.Announce = func(*kvpb.Response) {}
 	}
 	if c.Raft.Clock == nil {
 		began := time.Now()

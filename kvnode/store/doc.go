@@ -12,6 +12,7 @@
 //	readers       reader.go     nothing                        confirmed reads
 //	copier        split_copier.go  copies for splits           exports of parents
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
+//	txn syncer    txn_sync.go   fsync for transactions         responses to their steps
 //	ticker        ticks.go      Raft's time                    a timer
 //
 // A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
@@ -29,7 +30,7 @@
 //	a metric; a health problem                      metrics.go; problems.go
 //	how a request is validated                      request.go, sessions.go, hashes.go
 //	size limits; how long retries are known         shard/command/command.go; shard/fsm/sessions.go
-//	when a store answers BUSY                       worker.go (admit), store.go (Submit), inbox.go
+//	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go
 //	the number of readers                           config.go, iowait.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
@@ -44,5 +45,6 @@
 //	how clock skew is detected                      clocks.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
+//	transactions over shards; waiting for a lock    txn.go; txn_locks.go
 //	the store's own records                         local.go
 package store

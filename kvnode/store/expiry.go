@@ -32,6 +32,7 @@ func (h *replicaHandle) readTime(before readTime) readTime {
 func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 	h.appliedIndex.Store(s.Applied.Index)
 	h.time.Store(s.Time)
+	h.version.Store(s.Version())
 	h.nextDue.Store(nextDue)
 	h.level.raise(s.Level)
 }
@@ -101,6 +102,8 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	}
 	now, at := w.store.config.Raft.Clock(), h.time.Load()
 	switch age := now - min(now, at); {
+	case age <= uint64(stale.MaxAgeMs) && !h.locks.Loaded():
+		w.applier.jobs.post(job{task: loadLocks{r}})
 	case age <= uint64(stale.MaxAgeMs):
 		r.at = readTime{shard: at, leader: at}
 		w.confirm(&r.read)

@@ -21,6 +21,7 @@ type replicaHandle struct {
 	shard   ident.ShardID
 	row     *metapb.Shard // the placement driver's record when the replica was created
 	view    engine.View   // set by the worker under the store's mutex
+	locks   *fsm.Txns     // those of view, and set with it
 	machine *fsm.Machine  // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
@@ -36,6 +37,7 @@ type replicaHandle struct {
 	unapplied    []job // committed, not yet passed to the applier
 	queueState   queueState
 	feed         replicaFeed
+	txns         replicaTxns
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.
@@ -48,6 +50,7 @@ type replicaHandle struct {
 	// read.
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
+	version      atomic.Uint64 // of the newest write
 	nextDue      atomic.Uint64 // no record expires before
 	level        risingLevel
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split

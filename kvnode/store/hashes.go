@@ -1,6 +1,8 @@
 package store
 
 import (
+	"math"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -21,8 +23,11 @@ func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkReadHash is checkHashes for a read.
-func (h *replicaHandle) checkReadHash(r *Request) *kvpb.ErrorDetail {
+// checkRead refuses a read that is not for this shard.
+func (h *replicaHandle) checkRead(r *Request) *kvpb.ErrorDetail {
+	if r.txnRead != nil {
+		return h.checkFetch(r)
+	}
 	if get := r.Call.GetGet(); h.row.Parent != 0 && get != nil {
 		return h.checkHash(get.Key)
 	}
@@ -30,12 +35,28 @@ func (h *replicaHandle) checkReadHash(r *Request) *kvpb.ErrorDetail {
 }
 
 func (h *replicaHandle) checkHash(key []byte) *kvpb.ErrorDetail {
+	if owned := h.hashes(); !owned.Contains(partition.Of(key)) {
+		return refused(kvpb.Reason_REASON_EPOCH_STALE, h.shard, "the key %.64q is outside the hash range %v of shard %v", key, owned, h.shard)
+	}
+	return nil
+}
+
+// checkStepHashes refuses a step of a transaction for a hash outside the shard (X11). Another shard
+// has no record of the transaction, and would abort one that has committed.
+func (h *replicaHandle) checkStepHashes(c *command.Command) *kvpb.ErrorDetail {
+	owned := h.hashes()
+	for _, hash := range c.Hashes() {
+		if !owned.Contains(hash) {
+			return refused(kvpb.Reason_REASON_EPOCH_STALE, h.shard, "the hash %08x is outside the hash range %v of shard %v", uint32(hash), owned, h.shard)
+		}
+	}
+	return nil
+}
+
+// hashes is the shard's range. A record without one owns all hashes.
+func (h *replicaHandle) hashes() partition.Range {
 	if h.row.GetRange() == nil {
-		return nil
+		return partition.Range{Last: math.MaxUint32}
 	}
-	owned := partition.Range{First: partition.Hash(h.row.Range.First), Last: partition.Hash(h.row.Range.Last)}
-	if owned.Contains(partition.Of(key)) {
-		return nil
-	}
-	return refused(kvpb.Reason_REASON_EPOCH_STALE, h.shard, "the key %.64q is outside the hash range %v of shard %v", key, owned, h.shard)
+	return partition.Range{First: partition.Hash(h.row.Range.First), Last: partition.Hash(h.row.Range.Last)}
 }

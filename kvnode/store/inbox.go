@@ -18,13 +18,14 @@ import (
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
-//	applier       applied, created, dropped, expiredFound, snapshotInstalled, trimPlanned
+//	applier       applied, created, dropped, expiredFound, locksLoaded, snapshotInstalled, trimPlanned
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten
 //	state syncer  stateSynced
 //	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, raiseEnded, reaped, recordingSet, trimEnded
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, recordingSet,
+//	              trimEnded, writeLocked
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 
@@ -105,6 +106,18 @@ func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	b.mu.Unlock()
 	b.signal.notify()
 	return refused
+}
+
+// submitReserved queues a request beyond maxRequests. The store's reserve bounds these.
+func (b *inbox) submitReserved(r *Request) bool {
+	b.mu.Lock()
+	open := !b.closed
+	if open {
+		b.waiting.requests = append(b.waiting.requests, r)
+	}
+	b.mu.Unlock()
+	b.signal.notify()
+	return open
 }
 
 // drain swaps the waiting input with l, reusing its memory. Large messages beyond turnBytes

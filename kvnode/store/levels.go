@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -85,6 +86,12 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 		return aboveLevel(h, needed)
 	}
 	return nil
+}
+
+// ifLeading returns a refusal that only the leader may give, and NOT_LEADER on other replicas. A
+// follower may be behind the shard's level, and a router that believed it would give up atomicity.
+func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	return cmp.Or(h.raft.CheckLeading(), d)
 }
 
 func aboveLevel(h *replicaHandle, needed level.Level) *kvpb.ErrorDetail {

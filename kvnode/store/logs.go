@@ -53,6 +53,15 @@ func (l *logs) admit(bytes int) bool {
 	return true
 }
 
+// admitReserved is admit for a request that may use half of minRoomBytes (X8).
+func (l *logs) admitReserved(bytes int) bool {
+	if l.writer.Room()-l.admitted-int64(bytes) < minRoomBytes/2 {
+		return false
+	}
+	l.admitted += int64(bytes)
+	return true
+}
+
 func (l *logs) close() {
 	if l.writer != nil {
 		l.writer.Close()

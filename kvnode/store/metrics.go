@@ -23,6 +23,7 @@ type metrics struct {
 
 	splits splitMetrics
 	feed   feedMetrics
+	txns   txnMetrics
 }
 
 // feedMetrics describe the histories of changes.

@@ -36,7 +36,7 @@ type singleStore struct {
 	answered map[string]*kvpb.Response
 }
 
-func newSingleStore(t *testing.T, shards int, budget, retain int64) *singleStore {
+func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...func(*Config)) *singleStore {
 	e := mem.New(mem.Options{})
 	local, err := OpenLocal(e, "boot", rand.Uint64)
 	if err != nil {
@@ -53,12 +53,16 @@ func newSingleStore(t *testing.T, shards int, budget, retain int64) *singleStore
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(Config{
+	config := Config{
 		Cluster: 7, Store: 1, Boot: 1, Local: local, Engine: e, Network: nullNetwork{}, Segments: files, LogDir: dir,
 		Workers: 1, Readers: 1, RetainBytes: retain,
 		Permit: func([]ident.StoreID) bool { return true },
 		Fault:  func(err error) { t.Errorf("fault: %v", err) },
-	})
+	}
+	for _, change := range changes {
+		change(&config)
+	}
+	s, err := Open(config)
 	if err != nil {
 		t.Fatal(err)
 	}

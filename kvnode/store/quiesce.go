@@ -180,7 +180,7 @@ func (w *worker) wakeLeader(h *replicaHandle) {
 // quiesceLeader quiesces a group that this store leads, if it is idle.
 func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	after := w.store.config.QuiesceAfter
-	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || w.store.skewed() {
+	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.hasOpenTxns() || w.store.skewed() {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)

@@ -74,6 +74,8 @@ func (p *readers) serve(batch []*Request) {
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
 		case batch[0].page != nil:
 			p.disk.measure(batch[0].readFeedPage)
+		case batch[0].txnRead != nil:
+			p.disk.measure(batch[0].serveTxnRead)
 		case batch[0].isPage():
 			p.disk.measure(batch[0].scanPage)
 		default:
@@ -144,17 +146,17 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 			return expiryPending
 		}
 		if !record.Expired(r.at.shard) {
-			r.fill(&record, &a.get)
+			r.fill(&record, &a.get, r.Call.GetGet().OmitValue)
 		}
 	}
 	return &a.response
 }
 
-func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse) {
+func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, omitValue bool) {
 	response.Found = true
 	response.Version = record.Version
 	response.Length = uint64(len(record.Value))
-	if longest := r.Call.LongestValue; !r.Call.GetGet().OmitValue && (longest == 0 || len(record.Value) <= int(longest)) {
+	if longest := r.Call.LongestValue; !omitValue && (longest == 0 || len(record.Value) <= int(longest)) {
 		response.Value = append([]byte(nil), record.Value...)
 	}
 	if record.Expiry != 0 {

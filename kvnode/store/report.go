@@ -31,7 +31,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	for _, l := range s.replicas {
 		switch {
 		case l.running != nil:
-			report := l.running.report()
+			report := l.running.report(s.config.Raft.Clock())
 			l.reportSnapshots(report)
 			s.reportSplit(l, report)
 			reports = append(reports, report)
@@ -51,7 +51,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	return reports
 }
 
-func (h *replicaHandle) report() *pdpb.ReplicaReport {
+func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.view.Size()
 	r := &pdpb.ReplicaReport{
 		Shard: uint64(st.Shard), Peer: uint64(st.Peer), State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
@@ -62,6 +62,7 @@ func (h *replicaHandle) report() *pdpb.ReplicaReport {
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()
+		r.Txns = h.reportTxns(nowMs)
 	}
 	r.Peers = peers(&st.Conf)
 	r.Level = uint32(h.level.load())

@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
@@ -28,9 +29,13 @@ type Request struct {
 	proposal *fsm.Proposal // apart, because it is larger than all that a read needs
 	read     shard.Read
 	// found is the result of a read, held until its lease is checked.
-	found *kvpb.Response
-	at    readTime // of a read
-	page  *pageState
+	found   *kvpb.Response
+	at      readTime // of a read
+	page    *pageState
+	txnRead *txnRead
+	wait    *lockWait // nil until it has met a lock
+	// reserved is set if its bytes count against the store's reserve.
+	reserved bool
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -40,6 +45,9 @@ func (r *Request) respond(response *kvpb.Response) {
 	r.store.inFlight.Add(-r.bytes)
 	if r.replica != nil {
 		r.replica.inFlight.Add(-r.bytes)
+	}
+	if r.reserved {
+		r.store.reserved.Add(-r.bytes)
 	}
 	r.Respond(r, response)
 }
@@ -52,7 +60,10 @@ func (r *Request) late() bool { return r.deadline > 0 && r.deadline <= r.store.c
 // isRead reports whether the call is served without the log.
 func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
-func (r *Request) isPage() bool { return r.page != nil || request.KindOf(r.Call) == request.ScanPage }
+// isPage reports whether the read may take as long as many gets.
+func (r *Request) isPage() bool {
+	return r.page != nil || request.KindOf(r.Call) == request.ScanPage || r.txnRead != nil && len(r.Call.GetFetch().GetKeys()) > maxReadBatch
+}
 
 // prepare turns the call into what the replica takes.
 func (r *Request) prepare() *kvpb.ErrorDetail {
@@ -60,6 +71,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		r.read = shard.Read{Done: readFailed, Owner: r}
 		if get := r.Call.GetGet(); get != nil {
 			return r.checkKey(get.Key)
+		}
+		if r.Call.GetFetch() != nil || r.Call.GetOpenTxns() != nil {
+			r.txnRead = &txnRead{}
 		}
 		return nil
 	}
@@ -88,11 +102,15 @@ func (r *Request) checkKey(key []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// writeDone answers a write; it is the Done of every request's proposal.
+// writeDone answers a write; it is the Done of a request's proposal.
 func writeDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if p.Failure != nil {
 		r.refuse(p.Failure)
+		return
+	}
+	if p.Outcome.Refusal == effect.Locked {
+		r.store.workerOf(r.shard()).inbox.post(writeLocked{r})
 		return
 	}
 	r.respond(responseOf(r, &p.Command, &p.Outcome))

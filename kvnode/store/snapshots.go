@@ -268,7 +268,7 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	former.Close()
 	// Reads that pinned the former state finish on it.
 	return &snapshotInstalled{
-		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(),
+		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
 	}, e.DropSpace(space)
 }
 
@@ -321,6 +321,7 @@ type snapshotInstalled struct {
 	conf     fsm.Configuration
 	state    fsm.State
 	nextDue  uint64
+	locks    *fsm.Txns
 }
 
 func (e *snapshotInstalled) handle(w *worker) {
@@ -335,6 +336,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 	w.store.mu.Lock()
 	former := h.view
 	h.view = e.view
+	h.locks = e.locks
 	w.store.mu.Unlock()
 	former.Release()
 	h.feed.history = nil                 // until the new machine has applied a run
@@ -346,6 +348,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 		"from", e.incoming.header.From, "at", e.state.Applied.Index, "bytes", e.incoming.bytes.Load())
 	w.store.metrics.snapshotReceived(e.incoming.bytes.Load())
 	e.incoming.releaseSlot()
+	w.countParts(h)
 	w.submitBacklog()
 	w.touch(h)
 	e.incoming.done(true)

@@ -36,7 +36,31 @@ func (w *worker) proposeSplit(h *replicaHandle, kind command.Kind, record *metap
 	if err := h.checkLevel(&command.Command{Kind: kind}); err != nil {
 		return errors.New(err.Message)
 	}
-	return h.raft.ProposeSplit(kind, fsm.Plan{ConfIndex: confIndex, Fence: fence(record.Split.Fence)}, value)
+	plan := fsm.Plan{ConfIndex: confIndex, Fence: fence(record.Split.Fence)}
+	if kind == command.EndShard && !h.drained() {
+		w.endWhenDrained(h, plan, value)
+		return nil
+	}
+	return h.raft.ProposeSplit(kind, plan, value)
+}
+
+// endWhenDrained proposes EndShard once the shard has no prepared part, at which the machine would
+// reject it (X11). If that fails, the placement driver repeats the instruction.
+func (w *worker) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
+	if h.txns.ending {
+		return
+	}
+	h.txns.ending = true
+	w.beginDrain(h, func(refusal *kvpb.ErrorDetail) {
+		h.txns.ending = false
+		if refusal != nil {
+			w.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", refusal.Message)
+			return
+		}
+		if err := h.raft.ProposeSplit(command.EndShard, plan, value); err != nil {
+			w.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", err)
+		}
+	})
 }
 
 // hasCopy reports whether the replica could begin the children at once.

@@ -52,6 +52,11 @@ func (h StepDriver) Sync() { h.s.syncState() }
 // SyncIfRequested steps the state syncer.
 func (h StepDriver) SyncIfRequested() bool { return runIfSignaled(h.s.syncNow, h.s.syncState) }
 
+// SyncTxns steps the transaction syncer.
+func (h StepDriver) SyncTxns() bool {
+	return runIfSignaled(h.s.txnSyncer.steps.signal, h.s.txnSyncer.runOnce)
+}
+
 // SyncLog steps log syncer i.
 func (h StepDriver) SyncLog(i int) bool {
 	ls := h.s.workers[i].logSyncer

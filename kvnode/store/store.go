@@ -61,6 +61,10 @@ type Store struct {
 	readers  *readers
 	copier   *copier
 
+	txnSyncer *txnSyncer
+	partBytes atomic.Int64 // of the prepared parts of all replicas
+	reserved  atomic.Int64 // bytes of the requests that have passed a bound, see useReserve
+
 	inFlight      atomic.Int64   // bytes of requests not answered
 	commits       latencyAverage // of the engine
 	syncs         latencyAverage // of logs on a disk
@@ -114,6 +118,8 @@ func Open(c Config) (*Store, error) {
 	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)
 	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}
 	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
+	s.metrics.txns = newTxnMetrics(s)
+	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse]()}
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -137,7 +143,7 @@ func Open(c Config) (*Store, error) {
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop}
+	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
@@ -163,7 +169,7 @@ func (s *Store) Submit(requests ...*Request) {
 		if r.Call.TimeoutMs > 0 {
 			r.deadline = now + uint64(r.Call.TimeoutMs)
 		}
-		if s.inFlight.Add(r.bytes) > s.config.MaxInFlightBytes {
+		if s.inFlight.Add(r.bytes) > s.config.MaxInFlightBytes && !r.useReserve() {
 			r.refuse(busy(r.shard(), 20, "store %v has %d MiB of unanswered requests", s.config.Store, s.config.MaxInFlightBytes>>20))
 			continue
 		}
@@ -172,6 +178,9 @@ func (s *Store) Submit(requests ...*Request) {
 	}
 	for i, lane := range lanes {
 		for _, r := range s.workers[i].inbox.submit(lane) {
+			if r.useReserve() && s.workers[i].inbox.submitReserved(r) {
+				continue
+			}
 			r.refuse(busy(r.shard(), 20, "%d requests wait for a worker of store %v already", maxRequests, s.config.Store))
 		}
 	}
@@ -255,6 +264,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 func (s *Store) Close() error {
 	s.halt()
 	err := s.saveTails()
+	s.txnSyncer.runOnce()
 	s.release()
 	return err
 }
@@ -279,6 +289,7 @@ func (s *Store) release() {
 		w.applier.close()
 	}
 	s.copier.close()
+	s.txnSyncer.close()
 	for _, r := range s.readers.jobs.drain(nil) {
 		r.read.View.Release()
 		r.refuse(s.shuttingDown(r.shard()))
@@ -298,10 +309,12 @@ func (w *worker) close() {
 	for _, h := range w.byShard {
 		abandon(w.drainQueue(h))
 		h.raft.Close(w.store.shuttingDown(h.shard))
+		w.closeTxns(h, w.store.shuttingDown(h.shard))
 		h.machine.Close()
 		h.view.Release()
 	}
 	w.abandonPages()
+	w.submitReads() // release refuses them
 	w.logs.close()
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
-	"github.com/miruvor/miruvor/shard/request"
 )
 
 // worker drives the Raft half of its replicas.
@@ -120,6 +119,7 @@ func (w *worker) tick() {
 	w.raiseLevels()
 	w.reviewSplits()
 	w.tickFeeds()
+	w.announceAbandoned()
 }
 
 // checkTicks is the interval at which a worker checks its files.
@@ -204,12 +204,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
 		return d
 	}
-	if w.logs.stuck || !r.isRead() && !w.logs.admit(r.Call.SizeVT()) {
-		w.store.load.overloads.Add(1)
-		return busy(h.shard, 50, "store %v has no room left for its log in %s; it resumes when its disk and followers have caught up or the file system has room",
-			w.store.config.Store, w.store.config.LogDir)
-	}
-	if d := w.checkOverload(h, r); d != nil {
+	if d := w.checkRoom(h, r); d != nil {
 		w.store.load.overloads.Add(1)
 		return d
 	}
@@ -220,34 +215,19 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 		return d
 	}
 	if r.isRead() {
-		return h.checkReadHash(r)
+		return h.checkRead(r)
 	}
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
 		return d
 	}
-	return h.checkLevel(&r.proposal.Command)
-}
-
-// checkOverload refuses a request that would wait too long, before it enters a log.
-func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
-	limit := w.store.config.MaxShardBytes
-	switch waiting := h.inFlight.Load(); {
-	case waiting > 0 && waiting+r.bytes > limit:
-		return busy(h.shard, 10, "shard %v has %d MiB of unanswered requests on store %v", h.shard, limit>>20, w.store.config.Store)
-	case r.isRead():
-		return nil
-	case h.raft.QueuedWrites() >= maxQueuedWrites:
-		return busy(h.shard, 10, "%d writes wait for shard %v already", maxQueuedWrites, h.shard)
-	case w.store.diskLow.Load() && h.raft.Leads() && !request.OnlyDeletes(r.Call):
-		return busy(h.shard, 100, "the disk of store %v is almost full: it accepts only reads and deletions until it has room", w.store.config.Store)
-	case w.store.stalledTicks.Load() > 0:
-		return busy(h.shard, 50, "the disk of store %v does not keep up; it accepts writes again when it has caught up", w.store.config.Store)
+	if d := h.checkLevel(&r.proposal.Command); d != nil {
+		return h.ifLeading(d)
+	}
+	if r.isStep() {
+		return w.admitStep(h, r)
 	}
 	return nil
 }
-
-// maxQueuedWrites bounds the writes that wait for an entry of one shard.
-const maxQueuedWrites = 16 << 10
 
 func (w *worker) touch(h *replicaHandle) {
 	if h.quiescence.quiesced {
@@ -277,6 +257,9 @@ func (w *worker) collect() bool {
 		}
 		h.touched = false
 		h.raft.Ready(&w.out)
+		if h.txns.waiting() {
+			w.reviewTxns(h)
+		}
 		if h.raft.HasWork() {
 			w.touch(h)
 		}
@@ -366,7 +349,8 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 	return o
 }
 
-// confirm pins the view for a read (R33) and queues the read for submitReads.
+// confirm fixes the moment of a read: first the shard's time and version, then the locks that it
+// must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
 	h := r.replica
@@ -380,8 +364,18 @@ func (w *worker) confirm(q *shard.Read) {
 		return
 	}
 	r.at = h.readTime(r.at)
-	h.view.Retain()
-	q.View = h.view
+	if r.txnRead != nil {
+		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
+	}
+	if !h.locks.Locked() || !w.holdRead(r) {
+		w.pinView(r)
+	}
+}
+
+// pinView pins the view for a read (R33) and queues the read for submitReads.
+func (w *worker) pinView(r *Request) {
+	r.replica.view.Retain()
+	r.read.View = r.replica.view
 	w.confirmed = append(w.confirmed, r)
 }
 
@@ -419,6 +413,7 @@ func (e *applied) handle(w *worker) {
 	if e.history != nil {
 		w.noteHistory(e.replica, e.history)
 	}
+	w.countParts(e.replica)
 	w.submitBacklog()
 	w.touch(e.replica)
 }

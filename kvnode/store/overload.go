@@ -1,0 +1,71 @@
+package store
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// checkRoom refuses a request for which the log or the queues have no room.
+func (w *worker) checkRoom(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
+	if !w.logsAdmit(r) {
+		return busy(h.shard, 50, "store %v has no room left for its log in %s; it resumes when its disk and followers have caught up or the file system has room",
+			w.store.config.Store, w.store.config.LogDir)
+	}
+	if d := w.checkOverload(h, r); d != nil && !r.useReserve() {
+		return d
+	}
+	return nil
+}
+
+func (w *worker) logsAdmit(r *Request) bool {
+	if w.logs.stuck {
+		return false
+	}
+	if r.isRead() {
+		return true
+	}
+	bytes := r.Call.SizeVT()
+	return w.logs.admit(bytes) || r.useReserve() && w.logs.admitReserved(bytes)
+}
+
+// checkOverload refuses a request that would wait too long, before it enters a log.
+func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
+	limit := w.store.config.MaxShardBytes
+	switch waiting := h.inFlight.Load(); {
+	case waiting > 0 && waiting+r.bytes > limit:
+		return busy(h.shard, 10, "shard %v has %d MiB of unanswered requests on store %v", h.shard, limit>>20, w.store.config.Store)
+	case r.isRead():
+		return nil
+	case h.raft.QueuedWrites() >= maxQueuedWrites:
+		return busy(h.shard, 10, "%d writes wait for shard %v already", maxQueuedWrites, h.shard)
+	case w.store.diskLow.Load() && h.raft.Leads() && !request.OnlyDeletes(r.Call):
+		return busy(h.shard, 100, "the disk of store %v is almost full: it accepts only reads and deletions until it has room", w.store.config.Store)
+	case w.store.stalledTicks.Load() > 0:
+		return busy(h.shard, 50, "the disk of store %v does not keep up; it accepts writes again when it has caught up", w.store.config.Store)
+	}
+	return nil
+}
+
+// maxQueuedWrites bounds the writes that wait for an entry of one shard.
+const maxQueuedWrites = 16 << 10
+
+// maxReservedBytes bounds the unanswered requests that have passed a bound: thousands of steps.
+const maxReservedBytes = 2 << 20
+
+// useReserve reports whether a request may pass a bound that refuses others. The steps that end a
+// transaction may (X8): the requests that wait for its locks can fill every queue, and only these
+// steps free them.
+func (r *Request) useReserve() bool {
+	if r.reserved {
+		return true
+	}
+	if !request.Resolves(r.Call) {
+		return false
+	}
+	if r.store.reserved.Add(r.bytes) > maxReservedBytes {
+		r.store.reserved.Add(-r.bytes)
+		return false
+	}
+	r.reserved = true
+	return true
+}

@@ -1,0 +1,163 @@
+package store
+
+import (
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// replicaTxns is a replica's part in transactions over shards (docs/internals/transactions.md).
+//
+// The machine stores parts, locks and decisions, and publishes them as fsm.Txns. The store adds
+// what depends on a clock, on memory or on leadership, and so cannot be in the log:
+//
+//	txn.go         which steps are admitted
+//	txn_sync.go    their responses wait until they are durable
+//	txn_locks.go   other requests wait for locks
+//	txn_drain.go   a shard stops taking parts, for a split or a backup
+//	txn_reads.go   reads of many keys that need no lock; the list of open transactions
+//	txn_report.go  abandoned transactions go to routers, figures to the driver and the metrics
+//
+// None of it is needed after a restart or on another replica. Only a leader has waiting requests
+// or a drain. The worker reviews both after each Ready of the replica, which follows every applied
+// run, every tick and the end of a leadership.
+type replicaTxns struct {
+	// Owned by the worker.
+	queues []*lockQueue   // one for each part that requests wait for
+	held   map[string]int // by key: the writes that have met a lock and are not answered
+	drains drains
+	ending bool // a drain for EndShard is in progress
+	// partBytes is what the replica has added to Store.partBytes.
+	partBytes int64
+	// announced counts the listed transactions, so that each list continues the last.
+	announced uint32
+
+	// preparing counts the TxnPrepare that are admitted and neither applied nor failed.
+	preparing atomic.Int32
+	// For reports.
+	waiters              atomic.Int32
+	conflicts, lockWaits atomic.Uint64
+}
+
+// waiting reports whether reviewTxns may have work.
+func (t *replicaTxns) waiting() bool { return len(t.queues) > 0 || len(t.drains.open) > 0 }
+
+// reviewTxns ends the waits and drains that are over.
+func (w *worker) reviewTxns(h *replicaHandle) {
+	if d := h.raft.CheckLeading(); d != nil {
+		w.refuseWaiting(h, d)
+		return
+	}
+	w.reviewQueues(h)
+	w.reviewDrains(h)
+}
+
+func (w *worker) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
+	w.refuseQueues(h, why)
+	w.failDrains(h, why)
+}
+
+// closeTxns is for a replica that leaves its worker.
+func (w *worker) closeTxns(h *replicaHandle, why *kvpb.ErrorDetail) {
+	w.refuseWaiting(h, why)
+	w.setPartBytes(h, 0)
+}
+
+// countParts updates the store's total of the memory of parts.
+func (w *worker) countParts(h *replicaHandle) {
+	if h.txns.partBytes != 0 || h.locks.Locked() {
+		w.setPartBytes(h, int64(h.locks.Counts().PartBytes))
+	}
+}
+
+func (w *worker) setPartBytes(h *replicaHandle, bytes int64) {
+	w.store.partBytes.Add(bytes - h.txns.partBytes)
+	h.txns.partBytes = bytes
+}
+
+// isStep reports whether a request with a proposal is one of the five steps of X2.
+func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
+
+// admitStep is the last check of a step. The caller must propose a step that passes.
+func (w *worker) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
+	c := &r.proposal.Command
+	if d := h.checkStepHashes(c); d != nil {
+		return d
+	}
+	if d := h.raft.CheckLeading(); d != nil {
+		return d
+	}
+	if c.Kind == command.TxnPrepare || c.Kind == command.TxnDecide {
+		if d := w.checkTimeLimit(h, c.Step.Limit); d != nil {
+			return d
+		}
+	}
+	if c.Kind == command.TxnPrepare {
+		if d := w.checkNewPart(h, c); d != nil {
+			return d
+		}
+		h.txns.preparing.Add(1)
+	}
+	r.proposal.Done = stepDone
+	return nil
+}
+
+// checkTimeLimit refuses an attempt whose limit has passed, or is so far ahead that the home would
+// keep its abort for long (X1).
+func (w *worker) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.ErrorDetail {
+	now := h.raft.Now()
+	if now < limitMs && limitMs <= now+command.MaxTxnAhead {
+		return nil
+	}
+	d := refused(kvpb.Reason_REASON_CLOCK_SKEW, h.shard,
+		"the time limit of the transaction is %d, and it is %d now on store %v: compare the clocks", limitMs, now, w.store.config.Store)
+	d.NowMs = now
+	return d
+}
+
+// checkNewPart refuses a TxnPrepare that must give way.
+func (w *worker) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
+	s := w.store
+	switch limit := s.config.MaxInFlightBytes / 4; {
+	case s.partBytes.Load() > limit: // X3
+		s.metrics.txns.refusedForMemory.Inc()
+		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
+	case w.draining(h): // X11
+		s.metrics.txns.refusedForDrain.Inc()
+		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
+	case h.txns.holdsKeyOf(c): // X6
+		s.metrics.txns.refusedForWrite.Inc()
+		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
+	}
+	return nil
+}
+
+// stepDone answers a step. One that meets a lock does not wait for it, because its transaction may
+// hold locks in other shards (X3).
+func stepDone(p *fsm.Proposal) {
+	r := p.Owner.(*Request)
+	s, h := r.store, r.replica
+	if p.Command.Kind == command.TxnPrepare {
+		s.prepareEnded(h)
+	}
+	if p.Failure != nil {
+		r.refuse(p.Failure)
+		return
+	}
+	if lockOf(&p.Outcome) != nil {
+		h.txns.conflicts.Add(1)
+		s.metrics.txns.conflicts.Inc()
+	}
+	s.txnSyncer.respond(r, responseOf(r, &p.Command, &p.Outcome))
+}
+
+// lockOf returns the lock that a command has met, or nil.
+func lockOf(out *effect.Outcome) *effect.Lock {
+	if out.Step == nil {
+		return nil
+	}
+	return out.Step.Lock
+}

@@ -1,0 +1,153 @@
+package store
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// drain makes a leader refuse new parts, so that the shard comes to have none (X11). A split needs
+// that to end the shard, and a backup to pin it. Under load there is otherwise no such moment.
+//
+// Safety does not rest on it. A part from an earlier leader may still be in the log, so each user
+// checks the applied state again.
+type drain struct {
+	replica *replicaHandle
+	done    func(*kvpb.ErrorDetail) // nil once it is called
+}
+
+// drains are those of one replica. If they overlap, they share one MaxDrain.
+type drains struct {
+	open []*drain
+	// In the store's Elapsed: when the open ones began, and before when no further one may.
+	beganMs, restMs uint64
+	// active says that open is not empty, for the applier.
+	active atomic.Bool
+}
+
+// restFactor is how much longer a shard takes parts than it has refused them: 1 s in 5 at most.
+const restFactor = 4
+
+// beginDrain refuses TxnPrepare until endDrain, and for at most MaxDrain. It calls done once,
+// perhaps before it returns: with nil when the shard is drained, or with the reason why the drain has
+// ended before that. If that is a part, the refusal has its lock, which a router can resolve (X7).
+func (w *worker) beginDrain(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
+	d, all := &drain{replica: h, done: done}, &h.txns.drains
+	w.reviewDrains(h)
+	if refusal := w.checkDrain(h); refusal != nil {
+		d.complete(refusal)
+		return d
+	}
+	if len(all.open) == 0 {
+		all.beganMs = w.store.config.Raft.Elapsed()
+		all.active.Store(true)
+	}
+	all.open = append(all.open, d)
+	w.reviewDrains(h)
+	w.touch(h)
+	return d
+}
+
+// checkDrain refuses a drain that would only hold transactions up.
+func (w *worker) checkDrain(h *replicaHandle) *kvpb.ErrorDetail {
+	if d := h.raft.CheckLeading(); d != nil {
+		return d
+	}
+	// The home of an old part is probably down.
+	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(w.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
+		return h.lockedBy(oldest)
+	}
+	all, now := &h.txns.drains, w.store.config.Raft.Elapsed()
+	if len(all.open) == 0 && now < all.restMs {
+		return busy(h.shard, uint32(all.restMs-now), "shard %v has just held back transactions for a split or a backup", h.shard)
+	}
+	return nil
+}
+
+// endDrain lets the shard take parts again, unless it has another drain. It does not call done.
+func (w *worker) endDrain(d *drain) {
+	if d == nil {
+		return
+	}
+	all := &d.replica.txns.drains
+	at := slices.Index(all.open, d)
+	if at < 0 {
+		return
+	}
+	all.open = slices.Delete(all.open, at, at+1)
+	if len(all.open) == 0 {
+		endedMs := min(w.store.config.Raft.Elapsed(), w.drainDeadline(d.replica))
+		all.restMs = endedMs + restFactor*(endedMs-all.beganMs)
+		all.active.Store(false)
+	}
+}
+
+func (w *worker) drainDeadline(h *replicaHandle) uint64 {
+	return h.txns.drains.beganMs + uint64(w.store.config.MaxDrain.Milliseconds())
+}
+
+// draining reports whether the replica refuses new parts.
+func (w *worker) draining(h *replicaHandle) bool {
+	return len(h.txns.drains.open) > 0 && w.store.config.Raft.Elapsed() < w.drainDeadline(h)
+}
+
+// drained reports whether the shard has no part, and this leader none on its way. The order matters:
+// a part is published before it stops counting as preparing.
+func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
+
+// reviewDrains completes the open drains, or ends them at their deadline.
+func (w *worker) reviewDrains(h *replicaHandle) {
+	switch all := &h.txns.drains; {
+	case len(all.open) == 0:
+	case !w.draining(h):
+		w.failDrains(h, h.notDrained())
+	case h.drained():
+		for _, d := range slices.Clone(all.open) { // done may end a drain
+			d.complete(nil)
+		}
+	}
+}
+
+func (w *worker) failDrains(h *replicaHandle, why *kvpb.ErrorDetail) {
+	for _, d := range slices.Clone(h.txns.drains.open) {
+		w.endDrain(d)
+		d.complete(why)
+	}
+}
+
+func (d *drain) complete(refusal *kvpb.ErrorDetail) {
+	if done := d.done; done != nil {
+		d.done = nil
+		done(refusal)
+	}
+}
+
+func (h *replicaHandle) notDrained() *kvpb.ErrorDetail {
+	if oldest := h.oldestPart(); oldest != nil {
+		return h.lockedBy(oldest)
+	}
+	return busy(h.shard, 100, "shard %v has not completed its open transactions in time", h.shard)
+}
+
+func (h *replicaHandle) lockedBy(part *fsm.Part) *kvpb.ErrorDetail {
+	return write.LockedError(fsm.Blocker{Part: part, Hash: part.Hash}.Lock(), h.raft.Now(), h.shard)
+}
+
+// prepareEnded counts a TxnPrepare that was applied or has failed.
+func (s *Store) prepareEnded(h *replicaHandle) {
+	if h.txns.preparing.Add(-1) == 0 && h.txns.drains.active.Load() {
+		s.workerOf(h.shard).inbox.post(preparesEnded{h})
+	}
+}
+
+// preparesEnded has the drains reviewed. The worker may have seen the run before the count fell.
+type preparesEnded struct{ replica *replicaHandle }
+
+func (e preparesEnded) handle(w *worker) {
+	if w.replicas[e.replica.shard] == e.replica {
+		w.touch(e.replica)
+	}
+}

@@ -1,0 +1,277 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// lockQueue holds the requests that wait for one prepared part (X6).
+//
+// The part's transaction may have committed at its home, so the value of a locked key is not known
+// here. A read learns of the lock in worker.confirm. A write learns of it from its outcome, and is
+// proposed again. A wait ends in one of three ways:
+//
+//	the part is released        the request goes on, or waits for its next part
+//	the queue is LockWait old   BUSY with the lock, which the router then resolves (X7)
+//	the replica stops leading   NOT_LEADER
+//
+// No release is missed: the applier publishes it before it tells the worker of the run, and the
+// worker then reviews the queues.
+//
+// No request starves. A read waits only for the parts that it found first, because later ones commit
+// after it began. While a write is held, new parts with its keys are refused.
+type lockQueue struct {
+	part     *fsm.Part
+	sinceMs  uint64 // in the store's Elapsed
+	requests []*Request
+}
+
+// lockWait is the state of a request that has met a lock.
+type lockWait struct {
+	blockers []fsm.Blocker // it is in the queue of the first
+	sinceMs  uint64
+	held     []string // the keys of a write
+}
+
+// holdRead reports whether a confirmed read has met a lock, and so is refused or queued.
+func (w *worker) holdRead(r *Request) bool {
+	h, blockers := r.replica, r.blockers()
+	if len(blockers) == 0 {
+		return false
+	}
+	if !h.raft.Leads() && request.Stale(r.Call) != nil {
+		r.refuse(refused(kvpb.Reason_REASON_TOO_STALE, h.shard, "a transaction has locked a key of the read, so only the leader can serve it"))
+		return true
+	}
+	r.wait = &lockWait{}
+	w.beginWait(r, blockers)
+	return true
+}
+
+// blockers lists the parts that a read must wait for.
+func (r *Request) blockers() (found []fsm.Blocker) {
+	locks, now := r.replica.locks, r.at.shard
+	switch call := r.Call.Call.(type) {
+	case *kvpb.Request_Get:
+		return locks.BlockingRead(call.Get.Key, now, nil)
+	case *kvpb.Request_ScanPage:
+		return locks.BlockingRange(call.ScanPage.Start, call.ScanPage.End, now, nil)
+	case *kvpb.Request_Fetch:
+		for _, key := range call.Fetch.Keys {
+			found = locks.BlockingRead(key, now, found)
+		}
+	}
+	return found
+}
+
+// loadLocks makes a machine read its locks for a stale read. After a start or a snapshot it would
+// otherwise wait for an entry, which an idle shard does not get.
+type loadLocks struct{ request *Request }
+
+func (t loadLocks) execute(a *applier) bool {
+	if err := t.request.replica.machine.Load(); err != nil {
+		a.store.fault("read the locks of transactions", err)
+		t.abandon()
+		return false
+	}
+	a.worker.inbox.post(locksLoaded(t))
+	return true
+}
+
+func (t loadLocks) abandon() { t.request.refuse(t.request.store.shuttingDown(t.request.shard())) }
+
+// locksLoaded returns the stale read to its worker.
+type locksLoaded loadLocks
+
+func (e locksLoaded) handle(w *worker) {
+	h := e.request.replica
+	if w.replicas[h.shard] != h {
+		e.request.refuse(w.store.noReplica(h.shard))
+		return
+	}
+	w.read(h, e.request)
+	w.touch(h)
+}
+
+func (e locksLoaded) abandon() { loadLocks(e).abandon() }
+
+// writeLocked is a write that had no effect because of a lock.
+type writeLocked struct{ request *Request }
+
+func (e writeLocked) handle(w *worker) {
+	r := e.request
+	h, p := r.replica, r.proposal
+	lock := lockOf(&p.Outcome)
+	if r.wait == nil {
+		r.wait = &lockWait{}
+	}
+	h.txns.unhold(r.wait.held)
+	r.wait.held = heldKeys(&p.Command, lock)
+	h.txns.hold(r.wait.held)
+	p.Outcome, p.Done = effect.Outcome{}, heldWriteDone
+	var blockers []fsm.Blocker
+	if part := h.locks.Part(lock.ID); part != nil {
+		blockers = append(blockers, fsm.Blocker{Part: part, Hash: lock.Hash})
+	}
+	w.beginWait(r, blockers)
+}
+
+func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
+
+// heldKeys lists the keys of a write. A range deletion needs only the one at which it stopped.
+func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
+	if c.Kind == command.DeleteRange {
+		return []string{string(lock.Key)}
+	}
+	for key := range c.Accesses() {
+		keys = append(keys, string(key))
+	}
+	return keys
+}
+
+// heldWriteDone is the Done of a write that was proposed again. Its keys stay held until its answer:
+// a TxnPrepare that was admitted before they were may have taken the lock meanwhile.
+func heldWriteDone(p *fsm.Proposal) {
+	if r := p.Owner.(*Request); p.Outcome.Refusal != effect.Locked {
+		r.store.workerOf(r.shard()).inbox.post(heldWriteEnded{r.replica, r.wait.held})
+	}
+	writeDone(p)
+}
+
+// heldWriteEnded lets transactions have the keys of a write again.
+type heldWriteEnded struct {
+	replica *replicaHandle
+	keys    []string
+}
+
+func (e heldWriteEnded) handle(*worker) { e.replica.txns.unhold(e.keys) }
+
+func (t *replicaTxns) hold(keys []string) {
+	if t.held == nil {
+		t.held = map[string]int{}
+	}
+	for _, key := range keys {
+		t.held[key]++
+	}
+}
+
+func (t *replicaTxns) unhold(keys []string) {
+	for _, key := range keys {
+		t.held[key]--
+		if t.held[key] == 0 {
+			delete(t.held, key)
+		}
+	}
+	if len(t.held) == 0 {
+		t.held = nil // a map does not shrink
+	}
+}
+
+// holdsKeyOf reports whether a held write has a key of the command.
+func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
+	if len(t.held) == 0 {
+		return false
+	}
+	for key := range c.Accesses() {
+		if t.held[string(key)] > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// beginWait takes a request that has met locks, which may be released already.
+func (w *worker) beginWait(r *Request, blockers []fsm.Blocker) {
+	h := r.replica
+	r.wait.blockers, r.wait.sinceMs = blockers, w.store.config.Raft.Elapsed()
+	h.txns.waiters.Add(1)
+	h.txns.lockWaits.Add(1)
+	w.store.metrics.txns.lockWaits.Inc()
+	if d := h.raft.CheckLeading(); d != nil {
+		w.refuseWaiter(r, d)
+		return
+	}
+	w.advanceWaiter(r)
+}
+
+// advanceWaiter queues a request for the first of its parts that is not released. If there is none,
+// the request goes on. A read keeps the time and the version of its confirmation.
+func (w *worker) advanceWaiter(r *Request) {
+	h, wait := r.replica, r.wait
+	for len(wait.blockers) > 0 && wait.blockers[0].Part.Released() {
+		wait.blockers = wait.blockers[1:]
+	}
+	if len(wait.blockers) > 0 {
+		q := w.queueOf(h, wait.blockers[0].Part)
+		q.requests = append(q.requests, r)
+		return
+	}
+	w.endWait(r)
+	if r.isRead() {
+		w.pinView(r)
+		return
+	}
+	h.raft.Propose(r.proposal)
+	w.touch(h)
+}
+
+func (w *worker) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
+	for _, q := range h.txns.queues {
+		if q.part == part {
+			return q
+		}
+	}
+	q := &lockQueue{part: part, sinceMs: w.store.config.Raft.Elapsed()}
+	h.txns.queues = append(h.txns.queues, q)
+	return q
+}
+
+// reviewQueues ends the queues whose part is released or has blocked them for too long.
+func (w *worker) reviewQueues(h *replicaHandle) {
+	now, limit := w.store.config.Raft.Elapsed(), uint64(w.store.config.LockWait.Milliseconds())
+	var ended []*lockQueue
+	h.txns.queues = slices.DeleteFunc(h.txns.queues, func(q *lockQueue) bool {
+		over := q.part.Released() || now-q.sinceMs >= limit
+		if over {
+			ended = append(ended, q)
+		}
+		return over
+	})
+	for _, q := range ended {
+		for _, r := range q.requests {
+			if q.part.Released() {
+				w.advanceWaiter(r)
+				continue
+			}
+			w.store.metrics.txns.lockTimeouts.Inc()
+			w.refuseWaiter(r, write.LockedError(r.wait.blockers[0].Lock(), h.raft.Now(), h.shard))
+		}
+	}
+}
+
+func (w *worker) refuseQueues(h *replicaHandle, why *kvpb.ErrorDetail) {
+	for _, q := range h.txns.queues {
+		for _, r := range q.requests {
+			w.refuseWaiter(r, why)
+		}
+	}
+	h.txns.queues = nil
+}
+
+func (w *worker) refuseWaiter(r *Request, why *kvpb.ErrorDetail) {
+	w.endWait(r)
+	r.replica.txns.unhold(r.wait.held)
+	r.refuse(why)
+}
+
+func (w *worker) endWait(r *Request) {
+	r.wait.blockers = nil
+	r.replica.txns.waiters.Add(-1)
+	w.store.metrics.txns.lockWaitSeconds.Observe(float64(w.store.config.Raft.Elapsed()-r.wait.sinceMs) / 1000)
+}

@@ -1,0 +1,122 @@
+package store
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// txnRead is what a Fetch or an OpenTxns takes from worker.confirm to its reader.
+type txnRead struct {
+	version uint64 // the shard's; the view has every write up to it
+	locks   *fsm.Txns
+}
+
+// checkFetch refuses a Fetch that the shard cannot serve.
+func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
+	fetch := r.Call.GetFetch()
+	switch {
+	case fetch == nil:
+		return nil
+	case h.level.load() < level.Transactions:
+		return h.ifLeading(aboveLevel(h, level.Transactions))
+	case len(fetch.Keys) > command.MaxTxnKeys:
+		return refused(kvpb.Reason_REASON_TOO_LARGE, h.shard, "a read of one moment has %d keys; at most %d", len(fetch.Keys), command.MaxTxnKeys)
+	}
+	for _, key := range fetch.Keys {
+		if d := cmp.Or(r.checkKey(key), h.checkHash(key)); d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+// serveTxnRead runs on a reader.
+func (r *Request) serveTxnRead() {
+	defer r.read.View.Release()
+	if list := r.Call.GetOpenTxns(); list != nil {
+		r.found = listResponse(r.txnRead.locks.List(r.shard(), r.at.leader, list))
+	} else {
+		r.found = r.fetch(r.Call.GetFetch())
+	}
+	finishReads([]*Request{r})
+}
+
+func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
+	return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}}
+}
+
+// fetch reads keys with their stamps (X12), or returns expiryPending. The keys are not read at one
+// moment: the stamps tell the router whether any has changed since the version.
+func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
+	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
+	f.records = make([]kvpb.GetResponse, len(ask.Keys))
+	f.stamps = make([]uint64, len(ask.Keys))
+	for first := 0; first < len(ask.Keys) && f.err == nil && !f.undecided; first += firstMultiGet {
+		f.read(first, ask.Keys[first:min(first+firstMultiGet, len(ask.Keys))])
+	}
+	if f.err != nil {
+		return kvpb.ErrorResponse(readFault(r, f.err))
+	}
+	if f.undecided {
+		return expiryPending
+	}
+	// After the records: a removal is noted before it can be seen.
+	lastRemoval := r.txnRead.locks.LastRemoval()
+	response := &kvpb.FetchResponse{Records: make([]*kvpb.GetResponse, len(ask.Keys)), Stamps: f.stamps, Version: r.txnRead.version}
+	for i := range f.records {
+		response.Records[i] = &f.records[i]
+		response.Stamps[i] = cmp.Or(f.stamps[i], lastRemoval)
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: response}}
+}
+
+// fetcher collects the records of a Fetch.
+type fetcher struct {
+	request    *Request
+	omitValues bool
+	room       int // for values
+
+	records   []kvpb.GetResponse
+	stamps    []uint64 // zero for a key without a record
+	undecided bool
+	err       error
+}
+
+// read reads the keys from position first on. They are few, because the engine holds all their
+// values at once.
+func (f *fetcher) read(first int, userKeys [][]byte) {
+	engineKeys := make([][]byte, len(userKeys))
+	named := make([]byte, 0, 32*len(userKeys)) // one buffer for all keys
+	for i, key := range userKeys {
+		begin := len(named)
+		named = keys.AppendData(named, key)
+		engineKeys[i] = named[begin:]
+	}
+	err := f.request.read.View.GetMany(engineKeys, func(i int, value []byte, ok bool) {
+		if ok {
+			f.add(first+i, value)
+		}
+	})
+	f.err = cmp.Or(f.err, err)
+}
+
+func (f *fetcher) add(i int, value []byte) {
+	record, err := keys.ParseRecord(value)
+	if err != nil {
+		f.err = err
+		return
+	}
+	f.stamps[i] = record.Version
+	switch at := f.request.at; {
+	case at.undecided(&record):
+		f.undecided = true
+	case !record.Expired(at.shard):
+		f.request.fill(&record, &f.records[i], f.omitValues || len(record.Value) > f.room)
+		f.room -= len(f.records[i].Value)
+	}
+}

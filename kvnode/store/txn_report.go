@@ -1,0 +1,140 @@
+package store
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// announceAbandoned lists the old transactions of each shard that the worker leads, so that a router
+// completes them although no request meets their locks (X9). Each list continues the last, because
+// the oldest may be those whose home is down.
+func (w *worker) announceAbandoned() {
+	if c := &w.store.config; w.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
+		return
+	}
+	minAgeMs := uint64(w.store.config.AbandonedAfter.Milliseconds())
+	for _, h := range w.liveness.ticking {
+		if !h.hasOpenTxns() {
+			continue
+		}
+		list := h.locks.List(h.shard, h.raft.Now(), &kvpb.OpenTxnsRequest{MinAgeMs: minAgeMs, Skip: h.txns.announced})
+		if len(list.Txns) == 0 {
+			continue
+		}
+		h.txns.announced += uint32(len(list.Txns))
+		w.store.metrics.txns.announced.Add(float64(len(list.Txns)))
+		w.store.config.Announce(listResponse(list))
+	}
+}
+
+// hasOpenTxns reports whether the replica leads and needs ticks for transactions.
+func (h *replicaHandle) hasOpenTxns() bool {
+	if !h.raft.Leads() {
+		return false
+	}
+	counts := h.txnCounts()
+	return counts.Parts > 0 || counts.Commits > 0 || h.txns.waiting()
+}
+
+// txnCounts leaves out the decisions of a shard that has ended: its children have them.
+func (h *replicaHandle) txnCounts() fsm.TxnCounts {
+	if h.end.Load() != nil {
+		return fsm.TxnCounts{}
+	}
+	return h.locks.Counts()
+}
+
+// oldestPart returns nil if there is no part.
+func (h *replicaHandle) oldestPart() *fsm.Part {
+	if parts := h.locks.Parts(); len(parts) > 0 {
+		return parts[0]
+	}
+	return nil
+}
+
+// reportTxns returns nil for a leader without any figure. The caller holds Store.mu.
+func (h *replicaHandle) reportTxns(nowMs uint64) *pdpb.TxnReport {
+	counts := h.txnCounts()
+	r := &pdpb.TxnReport{
+		Open: uint32(counts.Parts), OpenBytes: uint64(counts.PartBytes), Decisions: uint32(counts.Commits),
+		Waiting: uint32(h.txns.waiters.Load()), Conflicts: h.txns.conflicts.Load(), LockWaits: h.txns.lockWaits.Load(),
+	}
+	if oldest := h.oldestPart(); oldest != nil {
+		r.OldestAgeMs, r.OldestHome = nowMs-min(nowMs, oldest.PreparedMs), uint32(oldest.Home)
+	}
+	if r.SizeVT() == 0 {
+		return nil
+	}
+	return r
+}
+
+// txnTotals describes the shards that the store leads, so that a sum over stores counts each once.
+type txnTotals struct{ parts, decisions, oldestSeconds float64 }
+
+func (s *Store) txnTotals() (total txnTotals) {
+	now := s.config.Raft.Clock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.replicas {
+		if l.running == nil {
+			continue
+		}
+		if status := l.running.status.Load(); status.Leader != status.Peer {
+			continue
+		}
+		r := l.running.reportTxns(now)
+		total.parts += float64(r.GetOpen())
+		total.decisions += float64(r.GetDecisions())
+		total.oldestSeconds = max(total.oldestSeconds, float64(r.GetOldestAgeMs())/1000)
+	}
+	return total
+}
+
+// txnMetrics describe transactions over shards.
+type txnMetrics struct {
+	conflicts, syncs, announced prometheus.Counter
+	lockWaits, lockTimeouts     prometheus.Counter
+	lockWaitSeconds             prometheus.Histogram
+
+	refusedForMemory, refusedForDrain, refusedForWrite prometheus.Counter
+}
+
+func newTxnMetrics(s *Store) txnMetrics {
+	f := promauto.With(s.config.Metrics)
+	named := func(name, help string) prometheus.Opts {
+		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
+	}
+	gauge := func(name, help string, value func() float64) {
+		f.NewGaugeFunc(prometheus.GaugeOpts(named(name, help)), value)
+	}
+	counter := func(name, help string) prometheus.Counter {
+		return f.NewCounter(prometheus.CounterOpts(named(name, help)))
+	}
+	gauge("txn_prepared_parts", "Parts of transactions that hold locks, in the shards that this store leads.",
+		func() float64 { return s.txnTotals().parts })
+	gauge("txn_decisions", "Committed transactions that are not forgotten yet, in the shards that this store leads.",
+		func() float64 { return s.txnTotals().decisions })
+	gauge("txn_oldest_part_seconds", "Age of the oldest prepared part in the shards that this store leads.",
+		func() float64 { return s.txnTotals().oldestSeconds })
+	gauge("txn_part_bytes", "Memory of the prepared parts in all replicas.", func() float64 { return float64(s.partBytes.Load()) })
+	refused := f.NewCounterVec(prometheus.CounterOpts(named("txn_refused_parts_total",
+		"Parts refused with BUSY before the log, by cause: memory, drain (a split or backup) or held_write.")), []string{"cause"})
+	return txnMetrics{
+		conflicts:    counter("txn_conflicts_total", "Steps of transactions that met the lock of another, which ends their attempt."),
+		syncs:        counter("txn_syncs_total", "Syncs for the steps of transactions. One sync serves all steps that wait."),
+		announced:    counter("txn_abandoned_total", "Old transactions listed for routers to complete, each counted once per list."),
+		lockWaits:    counter("txn_lock_waits_total", "Times that a read or write met the lock of a transaction and began to wait."),
+		lockTimeouts: counter("txn_lock_timeouts_total", "Waits that ended with BUSY, after which the router resolves the transaction."),
+		lockWaitSeconds: f.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "miruvor", Subsystem: "store", Name: "txn_lock_wait_seconds",
+			Help: "Duration of the waits for locks.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 11),
+		}),
+		refusedForMemory: refused.WithLabelValues("memory"),
+		refusedForDrain:  refused.WithLabelValues("drain"),
+		refusedForWrite:  refused.WithLabelValues("held_write"),
+	}
+}

@@ -1,0 +1,103 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// txnSyncer holds the responses to the steps of transactions until their entries are durable (X22).
+//
+// Shards lose their unsynced writes in a power failure independently of each other. So each step
+// must be durable before the router takes the next: the parts before the decision, the decision
+// before a part is finished, and the finished parts before the decision is forgotten.
+//
+// A step that changes nothing waits too. It reports what an earlier entry did, whose own response
+// may still be waiting here.
+//
+// One sync covers all responses that were queued before it began, because each is queued after its
+// batch is committed. Appliers and other requests do not wait for it.
+type txnSyncer struct {
+	store *Store
+	steps mailbox[heldResponse] // bounded by the store's unanswered requests
+	// off is the setting txn.sync. A store that has not heard it syncs.
+	off atomic.Bool
+
+	spare []heldResponse // owned by the loop
+}
+
+// heldResponse is a response that waits for a sync.
+type heldResponse struct {
+	request  *Request
+	response *kvpb.Response
+}
+
+// SetTxnSync says whether the steps of transactions over shards are synced before their responses.
+func (s *Store) SetTxnSync(on bool) { s.txnSyncer.off.Store(!on) }
+
+// respond sends the response to an applied step, once that is durable.
+func (t *txnSyncer) respond(r *Request, response *kvpb.Response) {
+	c := &t.store.config
+	if c.Sync == SyncAlways || c.Segments.Disk() || t.off.Load() || !request.NeedsSync(r.Call) {
+		r.respond(response)
+		return
+	}
+	t.steps.post(heldResponse{r, response})
+}
+
+func (t *txnSyncer) run(ctx context.Context) {
+	for t.steps.signal.wait(ctx) {
+		t.runOnce()
+	}
+}
+
+// runOnce is one turn of the loop.
+func (t *txnSyncer) runOnce() {
+	steps := t.steps.drain(t.spare)
+	t.spare = steps
+	defer clear(steps) // an idle store must not retain their values
+	if len(steps) == 0 {
+		return
+	}
+	if !t.sync() {
+		t.abandon(steps)
+		return
+	}
+	for _, step := range steps {
+		step.request.respond(step.response)
+	}
+}
+
+// sync commits an empty batch. Engine.Sync would also write the mark of R39, a second fsync.
+func (t *txnSyncer) sync() bool {
+	s := t.store
+	if s.faulted.Load() {
+		return false
+	}
+	b := s.config.Engine.NewBatch()
+	defer b.Release()
+	if err := s.config.Engine.Commit(b, true); err != nil {
+		s.fault("sync the steps of transactions", err)
+		return false
+	}
+	s.metrics.txns.syncs.Inc()
+	return true
+}
+
+// abandon answers steps that are applied and may not be durable.
+func (t *txnSyncer) abandon(steps []heldResponse) {
+	id := t.store.config.Store
+	for _, step := range steps {
+		step.request.refuse(&kvpb.ErrorDetail{
+			Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_LEADERSHIP_LOST,
+			Shard: uint64(step.request.shard()), Store: uint64(id),
+			Message: fmt.Sprintf("store %v stopped before it had synced a step of the transaction; it may yet take effect", id),
+		})
+	}
+}
+
+// close answers what still waits after the loop has ended.
+func (t *txnSyncer) close() { t.abandon(t.steps.drain(nil)) }

@@ -1,0 +1,90 @@
+package store
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine/mem"
+)
+
+// syncedSteps make the four steps that must be durable before their responses.
+var syncedSteps = map[string]func(*txnRig) *kvpb.Request{
+	"prepare": func(x *txnRig) *kvpb.Request { return prepareCall(x.attempt(1), puts("k")) },
+	"decide":  func(x *txnRig) *kvpb.Request { return decideCall(x.attempt(1), puts("k")) },
+	"abort":   func(x *txnRig) *kvpb.Request { return abortCall(x.attempt(1)) },
+	"finish":  func(x *txnRig) *kvpb.Request { return finishCall(x.prepare(1, "k"), true) },
+}
+
+func TestAStepAndItsRepeatAreAnsweredOnlyAfterASync(t *testing.T) {
+	for name, step := range syncedSteps {
+		t.Run(name, func(t *testing.T) {
+			x := newTxnRig(t)
+			call := step(x)
+			call.Target = x.target()
+			answered := 0
+			for range 2 { // the second changes nothing, and reports what the first did
+				x.Submit(&Request{Call: call, Respond: func(_ *Request, response *kvpb.Response) {
+					answered++
+					if unsynced := x.engine().Unsynced(); unsynced > 0 || response.GetError() != nil {
+						t.Errorf("got %v while %d batches were not synced", response, unsynced)
+					}
+				}})
+				x.runUntilIdle()
+			}
+			if answered > 0 || x.engine().Unsynced() == 0 {
+				t.Fatalf("%d responses and %d unsynced batches before the syncer ran", answered, x.engine().Unsynced())
+			}
+			if x.driver.SyncTxns(); answered != 2 {
+				t.Errorf("%d responses after one sync", answered)
+			}
+		})
+	}
+}
+
+func TestOtherRequestsAndTheReleaseOfLocksDoNotWaitForTheSync(t *testing.T) {
+	x := newTxnRig(t)
+	a := x.prepare(1, "k")
+	get := x.waits(getCall("k"))
+	finish := x.submit(finishCall(a, true))
+	others := []*pendingCall{get, x.submit(putCall("other", "v")), x.submit(forgetCall(x.attempt(2)))}
+	x.runUntilIdle()
+	for i, p := range others {
+		if p.Response == nil || p.GetError() != nil {
+			t.Errorf("request %d: %v", i, p.Response)
+		}
+	}
+	if finish.Response != nil {
+		t.Errorf("the step did not wait: %v", finish.Response)
+	}
+}
+
+func TestStepsDoNotWaitIfTheSettingIsOffOrAllIsSynced(t *testing.T) {
+	unsynced := newTxnRig(t)
+	unsynced.SetTxnSync(false)
+	always := newTxnRig(t, func(c *Config) { c.Sync = SyncAlways })
+	for name, x := range map[string]*txnRig{"txn.sync off": unsynced, "wal.sync always": always} {
+		p := x.submit(prepareCall(x.attempt(1), puts("k")))
+		if x.runUntilIdle(); p.GetTxnPrepare() == nil {
+			t.Errorf("%s: %v", name, p.Response)
+		}
+	}
+	unsynced.SetTxnSync(true)
+	p := unsynced.submit(abortCall(unsynced.attempt(2)))
+	if unsynced.runUntilIdle(); p.Response != nil {
+		t.Errorf("with txn.sync on again: %v", p.Response)
+	}
+}
+
+func TestAStepIsUnknownIfItsSyncFails(t *testing.T) {
+	var fault error
+	x := newTxnRig(t, func(c *Config) { c.Fault = func(err error) { fault = err } })
+	p := x.submit(decideCall(x.attempt(1), puts("k")))
+	x.runUntilIdle()
+	broken := errors.New("the disk is gone")
+	x.engine().Inject(func(mem.Operation) mem.Fault { return mem.Fault{Err: broken} })
+	x.driver.SyncTxns()
+	if p.GetError().GetKind() != kvpb.Kind_KIND_UNKNOWN || !errors.Is(fault, broken) {
+		t.Errorf("got %v, and the fault %v", p.Response, fault)
+	}
+}
