@@ -37,6 +37,11 @@ var borders = []border{
 		why:      "only what the placement driver promises lies in etcd (and miruload measures etcd as a peer)",
 	},
 	{
+		imported: "github.com/minio/minio-go",
+		only:     []string{"tools/miructl/backup/s3", "tools/e2e"}, // the last makes buckets
+		why:      "only the backups of miructl speak S3",
+	},
+	{
 		imported: "go.etcd.io/raft",
 		only:     []string{"shard", "kvnode", "tools"},
 		why:      "what is replicated, and how, is a matter of shards and of the store that hosts them",

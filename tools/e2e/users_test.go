@@ -52,7 +52,7 @@ func (c console) save(file, line string) string {
 // protectedConsole starts a cluster with TLS and users, and gives miructl the profile of admin.
 // asNode holds the flags for a node certificate.
 func protectedConsole(t *testing.T) (_ console, ca, asNode string) {
-	c, node := console{planCluster(t, 1, 2), t.TempDir()}, tlstest.NewAuthority(t).Node(t)
+	c, node := console{planCluster(t, 1, 2, fewReplicas), t.TempDir()}, tlstest.NewAuthority(t).Node(t)
 	asNode = fmt.Sprintf(" --tls-ca=%s --tls-cert=%s --tls-key=%s", node.CA, node.Cert, node.Key)
 	for _, p := range c.all() {
 		p.spec.Args = append(p.spec.Args, c.words("--tls-require-role --tls-client-auth=optional --log-level=debug"+asNode)...)

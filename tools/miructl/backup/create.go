@@ -3,16 +3,15 @@ package backup
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
-	"os"
-	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
-	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -32,75 +31,67 @@ type Options struct {
 	Rate uint64
 	// Patience is how long to retry without progress. Default 1 min.
 	Patience time.Duration
-	// PartBytes closes a part. Default 256 MiB.
+	// PartBytes closes a part. The location has the default.
 	PartBytes int64
-
-	// space is diskSpace, except in tests.
-	space func(dir string) (free, total uint64)
+	// Attachments are stored beside the keys.
+	Attachments Attachments
 }
 
-func (o Options) withDefaults() Options {
+func (o Options) withDefaults(to Location) Options {
 	if o.Patience <= 0 {
 		o.Patience = time.Minute
 	}
 	if o.PartBytes <= 0 {
-		o.PartBytes = 256 << 20
-	}
-	if o.space == nil {
-		o.space = diskSpace
+		o.PartBytes = to.PartBytes()
 	}
 	return o
 }
 
-// Create writes every key to a directory that holds no backup. It removes its files on an
+// Create writes every key to a location that holds no backup. It removes its files on an
 // error.
 //
 // A backup is not a point-in-time snapshot, because each page of the scan is read at a
 // different time. Every record was current at some time between Started and Ended, and a key
 // that existed throughout appears exactly once.
-func Create(ctx context.Context, from Source, dir string, o Options, done *bulk.Progress) (m Manifest, err error) {
-	o = o.withDefaults()
-	made, err := prepare(dir)
-	if err != nil {
-		return Manifest{}, explainFull(dir, err)
-	}
-	began := time.Now()
-	c := &creation{dir: dir, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
-		Format: Format, Cluster: o.Cluster, Shards: o.Shards, Started: began.UTC(), Files: []File{},
+func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
+	o = o.withDefaults(to)
+	c := &creation{to: to, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
+		Format: Format, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
 	}}
-	defer func() {
-		if err != nil {
-			c.undo(made)
-			err = explainFull(dir, err)
-		}
-	}()
-	if err := c.scan(ctx, from); err != nil {
-		return Manifest{}, err
+	if err := c.run(ctx, from); err != nil {
+		return Manifest{}, errors.Join(err, c.undo(ctx))
 	}
-	if err := c.closePart(); err != nil {
-		return Manifest{}, err
-	}
-	c.manifest.Ended = began.Add(time.Since(began)).UTC() // though the clock may have been set
-	if err := ctx.Err(); err != nil {
-		return Manifest{}, err
-	}
-	if err := c.manifest.write(dir); err != nil {
-		return Manifest{}, err
-	}
-	return c.manifest, durable.SyncParents(dir)
+	return c.manifest, nil
 }
 
-// creation is a backup that is being written.
+// creation is a backup that is being written. It claims the location, and then writes the parts,
+// the attachments, their checksums and the manifest. Each file is durable before the next begins,
+// so a backup that has a manifest has everything.
 type creation struct {
-	dir         string
+	to          Location
 	options     Options
 	rateLimiter *rateLimiter
 	done        *bulk.Progress
 	manifest    Manifest
 	part        *part // nil between parts
-	parts       int
-	// checkAt is the count of bytes read at which the free space is checked next.
-	checkAt int64
+	// written lists the files that may exist, in the order of their creation.
+	written []string
+}
+
+func (c *creation) run(ctx context.Context, from Source) error {
+	if err := c.claim(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	c.manifest.Started = began.UTC()
+	if err := c.scan(ctx, from); err != nil {
+		return err
+	}
+	if err := c.closePart(ctx); err != nil {
+		return err
+	}
+	c.manifest.Ended = began.Add(time.Since(began)).UTC() // though the clock may have been set
+	return c.complete(ctx)
 }
 
 // scan resumes after the last key on retryable errors, such as a leader change.
@@ -119,7 +110,7 @@ func (c *creation) scan(ctx context.Context, from Source) error {
 			since = time.Now()
 			pauses.Reset()
 		}
-		if isFull(err) {
+		if !errors.As(err, new(*client.Error)) { // of the location
 			return err
 		}
 		if !bulk.Retryable(err) || time.Since(since) > c.options.Patience {
@@ -155,16 +146,16 @@ func (c *creation) take(ctx context.Context, record client.Record) error {
 	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
 		return err
 	}
-	if err := c.checkSpace(); err != nil {
-		return err
-	}
 	if c.part == nil {
-		p, err := newPart(c.dir, partName(c.parts))
+		name := partName(len(c.manifest.Files))
+		file, err := c.to.Create(name)
 		if err != nil {
 			return err
 		}
-		c.part = p
-		c.parts++
+		c.written = append(c.written, name)
+		if c.part, err = newPart(file, name); err != nil {
+			return err
+		}
 	}
 	if err := c.part.add(r); err != nil {
 		return err
@@ -174,14 +165,14 @@ func (c *creation) take(ctx context.Context, record client.Record) error {
 	if c.part.about.Stored < c.options.PartBytes {
 		return nil
 	}
-	return c.closePart()
+	return c.closePart(ctx)
 }
 
-func (c *creation) closePart() error {
+func (c *creation) closePart(ctx context.Context) error {
 	if c.part == nil {
 		return nil
 	}
-	about, err := c.part.finish()
+	about, err := c.part.finish(ctx)
 	c.part = nil
 	c.manifest.Files = append(c.manifest.Files, about)
 	c.manifest.Keys += about.Keys
@@ -190,19 +181,49 @@ func (c *creation) closePart() error {
 	return err
 }
 
-// undo removes only this backup's files. The manifest goes first, so that a partial removal
-// does not look like a backup.
-func (c *creation) undo(made bool) {
+// complete writes the files that follow the parts.
+func (c *creation) complete(ctx context.Context) error {
+	manifest, err := json.MarshalIndent(c.manifest, "", "  ")
+	if err != nil {
+		return err
+	}
+	manifest = append(manifest, '\n')
+	c.manifest.sum = sumOf(manifest)
+	for _, name := range c.options.Attachments.Names() {
+		if err := c.writeFile(ctx, attachmentName(name), c.options.Attachments[name]); err != nil {
+			return err
+		}
+	}
+	if err := c.writeFile(ctx, sumsName, c.manifest.sums(c.options.Attachments)); err != nil {
+		return err
+	}
+	return c.writeFile(ctx, manifestName, manifest)
+}
+
+func (c *creation) writeFile(ctx context.Context, name string, data []byte) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.written = append(c.written, name) // a write that fails may have had its effect
+	return c.to.WriteFile(ctx, name, data)
+}
+
+// undoTimeout bounds the removal of one file, which also runs after Ctrl-C.
+const undoTimeout = 10 * time.Second
+
+// undo removes only this backup's files, the newest first, and stops at an error. So what remains
+// is either whole or has no manifest, and is still claimed.
+func (c *creation) undo(ctx context.Context) error {
 	if c.part != nil {
 		c.part.abandon()
 	}
-	for _, name := range []string{manifestName, manifestName + ".tmp"} {
-		_ = os.Remove(filepath.Join(c.dir, name))
+	for _, name := range slices.Backward(c.written) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+		err := c.to.Remove(ctx, name)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("files of this backup may remain in %s: %w", c.to, err)
+		}
 	}
-	for i := range c.parts {
-		_ = os.Remove(filepath.Join(c.dir, partName(i)))
-	}
-	if made {
-		_ = os.Remove(c.dir)
-	}
+	return nil
 }

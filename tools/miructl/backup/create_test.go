@@ -62,19 +62,19 @@ func TestABackupRoundTripsDespiteBrokenScans(t *testing.T) {
 	from := &source{records: thousand(), breaks: 300, failure: lost}
 	dir := filepath.Join(t.TempDir(), "b")
 	var p bulk.Progress
-	made, err := Create(t.Context(), from, dir, Options{Cluster: "abc", PartBytes: 1 << 10}, &p)
+	made, err := Create(t.Context(), from, Directory(dir), Options{Cluster: "abc", PartBytes: 1 << 10}, &p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := ReadManifest(dir)
+	m, err := ReadManifest(t.Context(), Directory(dir))
 	if err != nil || m.Keys != 1_000 || m.Expiring != 100 || len(m.Files) < 2 || len(made.Files) != len(m.Files) || p.Retries.Load() != 3 {
 		t.Fatalf("%+v, %d retries, %v", m, p.Retries.Load(), err)
 	}
-	if err := m.Verify(t.Context(), dir, new(bulk.Progress)); err != nil {
+	if err := m.Verify(t.Context(), Directory(dir), new(bulk.Progress)); err != nil {
 		t.Fatal(err)
 	}
 	i := 0
-	for r, err := range m.records(t.Context(), dir) {
+	for r, err := range m.records(t.Context(), Directory(dir)) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestABackupRoundTripsDespiteBrokenScans(t *testing.T) {
 
 func TestAnyCorruptionOrTruncationOfAPartIsDetected(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "b")
-	m, err := Create(t.Context(), &source{records: thousand()[:20]}, dir, Options{}, new(bulk.Progress))
+	m, err := Create(t.Context(), &source{records: thousand()[:20]}, Directory(dir), Options{}, new(bulk.Progress))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestAnyCorruptionOrTruncationOfAPartIsDetected(t *testing.T) {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := m.Verify(t.Context(), dir, new(bulk.Progress)); !errors.Is(err, ErrDamaged) {
+		if err := m.Verify(t.Context(), Directory(dir), new(bulk.Progress)); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -125,11 +125,11 @@ func TestAFailedOrInterruptedBackupLeavesNoFiles(t *testing.T) {
 	refusal := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}
 	for name, run := range map[string]func(dir string) error{
 		"refused": func(dir string) error {
-			_, err := Create(t.Context(), &source{records: thousand(), breaks: 10, failure: refusal}, dir, Options{}, new(bulk.Progress))
+			_, err := Create(t.Context(), &source{records: thousand(), breaks: 10, failure: refusal}, Directory(dir), Options{}, new(bulk.Progress))
 			return err
 		},
 		"interrupted": func(dir string) error {
-			_, err := Create(ctx, &source{records: thousand()}, dir, Options{}, new(bulk.Progress))
+			_, err := Create(ctx, &source{records: thousand()}, Directory(dir), Options{}, new(bulk.Progress))
 			return err
 		},
 	} {

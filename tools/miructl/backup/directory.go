@@ -1,60 +1,107 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
-	"regexp"
+	"path/filepath"
 	"syscall"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/durable"
 )
 
 // reserveBytes is what a backup leaves free on its disk, or a tenth of a smaller
 // disk. A store or a placement driver may share the disk, and stops if it fills.
 const reserveBytes = 64 << 20
 
-var (
-	errReserve = errors.New("too little free space")
-	partFile   = regexp.MustCompile(`^part-\d{6,}$`)
-)
+var errReserve = errors.New("too little free space")
 
-// prepare makes the directory, or checks that it holds no file of a backup.
-// Other entries, such as lost+found, do not count and are never touched.
-func prepare(dir string) (made bool, err error) {
-	if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
-		return err == nil, err
-	}
-	inside, err := os.ReadDir(dir)
-	if err != nil {
-		return false, err
-	}
-	for _, entry := range inside { // sorted, so the manifest precedes the parts
-		switch name := entry.Name(); {
-		case name == manifestName:
-			return false, fmt.Errorf("%s holds a backup already: choose another directory", dir)
-		case name == manifestName+".tmp" || partFile.MatchString(name):
-			return false, fmt.Errorf("%s holds %s of a backup that is running or was cut off: choose another directory, or remove the files of that backup", dir, name)
-		}
-	}
-	return false, nil
+// directory is a Location on this machine. Only their owner can read its files. One goroutine
+// writes through it.
+type directory struct {
+	path string
+	// made is set if the first write created the directory. It then goes with its last file.
+	made bool
+	// space is diskSpace, except in tests.
+	space func(dir string) (free, total uint64)
 }
 
-// checkSpace looks at the disk once per block.
-func (c *creation) checkSpace() error {
-	read := c.done.Bytes.Load()
-	if read < c.checkAt {
-		return nil
+// Directory returns the location at a path. The first write creates it, but not its parents.
+func Directory(path string) Location { return &directory{path: path, space: diskSpace} }
+
+func (d *directory) String() string { return d.path }
+
+func (d *directory) PartBytes() int64 { return 256 << 20 }
+
+func (d *directory) List(_ context.Context, match func(string) bool) (map[string]int64, error) {
+	entries, err := os.ReadDir(d.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
-	c.checkAt = read + blockBytes
-	free, total := c.options.space(c.dir)
-	if reserve := min(reserveBytes, total/10); free < reserve {
-		return fmt.Errorf("%w: a backup leaves %s for other programs", errReserve, humanize.IBytes(reserve))
+	sizes := map[string]int64{}
+	for _, entry := range entries {
+		if !match(entry.Name()) {
+			continue
+		}
+		switch info, err := os.Stat(filepath.Join(d.path, entry.Name())); {
+		case err == nil:
+			sizes[entry.Name()] = info.Size()
+		case !errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		}
+	}
+	return sizes, nil
+}
+
+func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) {
+	return os.Open(filepath.Join(d.path, name))
+}
+
+func (d *directory) WriteFile(_ context.Context, name string, data []byte) error {
+	if err := os.Mkdir(d.path, 0o700); err == nil {
+		d.made = true
+	} else if !errors.Is(err, fs.ErrExist) {
+		return d.explainFull(err)
+	}
+	if err := durable.SyncParents(d.path); err != nil {
+		return err
+	}
+	return d.explainFull(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
+}
+
+func (d *directory) Create(name string) (Writer, error) {
+	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, d.explainFull(err)
+	}
+	return fileWriter{d, file}, nil
+}
+
+func (d *directory) Remove(_ context.Context, name string) error {
+	path := filepath.Join(d.path, name)
+	if _, err := os.Lstat(path); err == nil { // on a read-only disk, Remove fails even without a file
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+	}
+	if d.made {
+		_ = os.Remove(d.path) // fails unless it is empty
 	}
 	return nil
+}
+
+// explainFull adds directory and remedy to the error of a full disk.
+func (d *directory) explainFull(err error) error {
+	if !errors.Is(err, errReserve) && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		return err
+	}
+	return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", d.path, err)
 }
 
 // diskSpace returns zeros if the file system does not tell its size.
@@ -63,14 +110,27 @@ func diskSpace(dir string) (free, total uint64) {
 	return space.FreeBytes, space.CapacityBytes
 }
 
-func isFull(err error) bool {
-	return errors.Is(err, errReserve) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+// fileWriter is a Writer in a directory.
+type fileWriter struct {
+	in   *directory
+	file *os.File
 }
 
-// explainFull adds directory and remedy to the error of a full disk.
-func explainFull(dir string, err error) error {
-	if !isFull(err) {
-		return err
+// Write looks at the free space first. It gets whole blocks.
+func (w fileWriter) Write(block []byte) (int, error) {
+	free, total := w.in.space(w.in.path)
+	if reserve := min(reserveBytes, total/10); free < reserve {
+		return 0, w.in.explainFull(fmt.Errorf("%w: a backup leaves %s for other programs", errReserve, humanize.IBytes(reserve)))
 	}
-	return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", dir, err)
+	n, err := w.file.Write(block)
+	return n, w.in.explainFull(err)
 }
+
+func (w fileWriter) Commit(context.Context) error {
+	if err := errors.Join(w.file.Sync(), w.file.Close()); err != nil {
+		return w.in.explainFull(err)
+	}
+	return durable.SyncDir(w.in.path)
+}
+
+func (w fileWriter) Abandon() { _ = w.file.Close() }

@@ -2,17 +2,14 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/internal/plural"
 )
 
@@ -22,18 +19,19 @@ const Format = 1
 
 const (
 	manifestName = "manifest.json"
-	// maxManifestBytes bounds what is read: some 400,000 parts, 100 TiB.
+	// maxManifestBytes bounds what is read: some 300,000 parts, which hold 9 TiB in S3.
 	maxManifestBytes = 64 << 20
 )
 
 var (
-	// ErrNoBackup says that a directory has no manifest.
+	// ErrNoBackup says that a location has no manifest.
 	ErrNoBackup = errors.New("no backup")
 	// ErrDamaged says that a backup is not what was written.
 	ErrDamaged = errors.New("the backup is damaged")
 )
 
-// Manifest describes a backup.
+// Manifest describes a backup. Releases refuse a field that they do not know, so anything new is
+// an attachment.
 type Manifest struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
@@ -49,6 +47,8 @@ type Manifest struct {
 	Bytes    int64  `json:"bytes"`  // of keys and values
 	Stored   int64  `json:"stored"` // of the files
 	Files    []File `json:"files"`
+
+	sum string // the SHA-256 of the manifest's file
 }
 
 // File is one part.
@@ -62,24 +62,20 @@ type File struct {
 
 func partName(i int) string { return fmt.Sprintf("part-%06d", i+1) }
 
-// ReadManifest reads and checks the manifest of a directory.
-func ReadManifest(dir string) (Manifest, error) {
-	f, err := os.Open(filepath.Join(dir, manifestName))
+// ReadManifest reads and checks the manifest of a backup.
+func ReadManifest(ctx context.Context, at Location) (Manifest, error) {
+	text, err := readFile(ctx, at, manifestName, maxManifestBytes+1)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Manifest{}, fmt.Errorf("%w in %s: there is no %s, which a backup gets when it is complete", ErrNoBackup, dir, manifestName)
+		return Manifest{}, fmt.Errorf("%w in %s: there is no %s, which a backup gets when it is complete", ErrNoBackup, at, manifestName)
 	}
-	if err != nil {
-		return Manifest{}, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxManifestBytes+1))
 	if err != nil {
 		return Manifest{}, err
 	}
 	m, err := parseManifest(text)
 	if err != nil {
-		return Manifest{}, fmt.Errorf("%s: %w", f.Name(), err)
+		return Manifest{}, fmt.Errorf("%s: %w", pathOf(at, manifestName), err)
 	}
+	m.sum = sumOf(text)
 	return m, nil
 }
 
@@ -120,16 +116,4 @@ func (m Manifest) check() error {
 			ErrDamaged, plural.Of(m.Keys, "key"), m.Bytes, m.Stored, keys, size, stored)
 	}
 	return nil
-}
-
-// write completes a backup whose parts are durable, by adding the manifest atomically.
-func (m Manifest) write(dir string) error {
-	text, err := json.MarshalIndent(m, "", "  ")
-	if err != nil {
-		return err
-	}
-	if err := durable.SyncDir(dir); err != nil { // the names of the parts
-		return err
-	}
-	return durable.WriteFile(filepath.Join(dir, manifestName), append(text, '\n'), 0o600)
 }

@@ -58,7 +58,7 @@ func TestANewerFormatIsRefused(t *testing.T) {
 }
 
 func TestADirectoryWithoutAManifestIsNoBackup(t *testing.T) {
-	if _, err := ReadManifest(t.TempDir()); !errors.Is(err, ErrNoBackup) {
+	if _, err := ReadManifest(t.Context(), Directory(t.TempDir())); !errors.Is(err, ErrNoBackup) {
 		t.Error(err)
 	}
 }
@@ -70,11 +70,11 @@ func TestExistingFilesAreNotOverwritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, d := range []string{dir, other} {
-		if _, err := Create(t.Context(), &source{records: thousand()}, d, Options{}, new(bulk.Progress)); err == nil {
+		if _, err := Create(t.Context(), &source{records: thousand()}, Directory(d), Options{}, new(bulk.Progress)); err == nil {
 			t.Errorf("%s was written to", d)
 		}
 	}
-	if _, err := ReadManifest(dir); err != nil {
+	if _, err := ReadManifest(t.Context(), Directory(dir)); err != nil {
 		t.Errorf("the backup that was there: %v", err)
 	}
 }
@@ -118,7 +118,11 @@ func FuzzManifest(f *testing.F) {
 
 func FuzzReader(f *testing.F) {
 	dir := f.TempDir()
-	p, err := newPart(dir, partName(0))
+	file, err := Directory(dir).Create(partName(0))
+	if err != nil {
+		f.Fatal(err)
+	}
+	p, err := newPart(file, partName(0))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -127,7 +131,7 @@ func FuzzReader(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
-	if _, err := p.finish(); err != nil {
+	if _, err := p.finish(f.Context()); err != nil {
 		f.Fatal(err)
 	}
 	whole, err := os.ReadFile(filepath.Join(dir, partName(0)))

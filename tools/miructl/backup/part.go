@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"compress/flate"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -10,8 +11,6 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
-	"os"
-	"path/filepath"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -37,7 +36,7 @@ func checksum(head, packed []byte) uint32 {
 
 // part is a file that is being written. One goroutine owns it.
 type part struct {
-	file    *os.File
+	file    Writer
 	sum     hash.Hash
 	about   File
 	raw     []byte
@@ -45,18 +44,13 @@ type part struct {
 	deflate *flate.Writer
 }
 
-func newPart(dir, name string) (*part, error) {
-	file, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	p := &part{file: file, sum: sha256.New(), about: File{Name: name}}
+func newPart(file Writer, name string) (p *part, err error) {
+	p = &part{file: file, sum: sha256.New(), about: File{Name: name}}
 	if p.deflate, err = flate.NewWriter(nil, flate.BestSpeed); err == nil {
 		err = p.write([]byte(magic))
 	}
 	if err != nil {
-		_ = file.Close() // the first error counts
-		_ = os.Remove(file.Name())
+		file.Abandon()
 		return nil, err
 	}
 	return p, nil
@@ -107,21 +101,18 @@ func (p *part) flush() error {
 	return p.write(block)
 }
 
-// finish syncs the part and returns its manifest entry.
-func (p *part) finish() (File, error) {
-	err := p.flush()
-	if err == nil {
-		err = p.file.Sync()
-	}
-	if closed := p.file.Close(); err == nil {
-		err = closed
+// finish makes the part durable and returns its manifest entry.
+func (p *part) finish(ctx context.Context) (File, error) {
+	if err := p.flush(); err != nil {
+		p.abandon()
+		return File{}, err
 	}
 	p.about.SHA256 = hex.EncodeToString(p.sum.Sum(nil))
-	return p.about, err
+	return p.about, p.file.Commit(ctx)
 }
 
 // abandon closes an incomplete part.
-func (p *part) abandon() { _ = p.file.Close() }
+func (p *part) abandon() { p.file.Abandon() }
 
 func sizeOf(r *kvpb.Record) int64 { return int64(len(r.Key) + len(r.Value)) }
 

@@ -41,6 +41,9 @@ type RestoreOptions struct {
 	DryRun bool
 	// Patience is how long to try again with one batch. Default 1 min.
 	Patience time.Duration
+	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
+	// error ends the restore.
+	Checked func(context.Context) error
 }
 
 func (o RestoreOptions) withDefaults() RestoreOptions {
@@ -49,6 +52,9 @@ func (o RestoreOptions) withDefaults() RestoreOptions {
 	}
 	if o.Patience <= 0 {
 		o.Patience = time.Minute
+	}
+	if o.Checked == nil {
+		o.Checked = func(context.Context) error { return nil }
 	}
 	return o
 }
@@ -87,9 +93,9 @@ type Restored struct {
 // Restore writes a backup to a cluster with any number of shards. It verifies the whole backup
 // before the first write. A later failure is not rolled back; run it again with Merge to
 // resume.
-func Restore(ctx context.Context, to Sink, dir string, m Manifest, o RestoreOptions, done *bulk.Progress) (Restored, error) {
+func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
-	if err := m.Verify(ctx, dir, done); err != nil {
+	if err := m.Verify(ctx, from, done); err != nil {
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
@@ -99,7 +105,7 @@ func Restore(ctx context.Context, to Sink, dir string, m Manifest, o RestoreOpti
 		}
 	}
 	if o.surveys() {
-		if err := r.batches(ctx, dir, m, r.survey); err != nil {
+		if err := r.batches(ctx, from, m, r.survey); err != nil {
 			return Restored{}, err
 		}
 		found := r.counted()
@@ -107,11 +113,17 @@ func Restore(ctx context.Context, to Sink, dir string, m Manifest, o RestoreOpti
 			return Restored{Existing: found.Existing}, fmt.Errorf("%w, %q, and %d in all: nothing was written", ErrConflict, *r.conflict.Load(), found.Existing)
 		}
 		if o.DryRun {
+			if err := o.Checked(ctx); err != nil {
+				return Restored{}, err
+			}
 			return found, nil
 		}
 		r.reset()
 	}
-	err := r.batches(ctx, dir, m, r.write)
+	if err := o.Checked(ctx); err != nil {
+		return Restored{}, err
+	}
+	err := r.batches(ctx, from, m, r.write)
 	return r.counted(), err
 }
 
@@ -158,7 +170,7 @@ const (
 
 // batches hands all records to do, many at a time. What expired is left out,
 // and counted.
-func (r *restoration) batches(ctx context.Context, dir string, m Manifest, do func(context.Context, []*kvpb.Record) error) error {
+func (r *restoration) batches(ctx context.Context, from Location, m Manifest, do func(context.Context, []*kvpb.Record) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
 	var batch []*kvpb.Record
@@ -169,10 +181,10 @@ func (r *restoration) batches(ctx context.Context, dir string, m Manifest, do fu
 		}
 		batch, size = nil, 0
 	}
-	var damage error
-	for record, err := range m.records(ctx, dir) {
+	var unreadable error
+	for record, err := range m.records(ctx, from) {
 		if err != nil {
-			damage = err
+			unreadable = err
 			break
 		}
 		n := sizeOf(record)
@@ -186,14 +198,14 @@ func (r *restoration) batches(ctx context.Context, dir string, m Manifest, do fu
 		}
 		batch, size = append(batch, record), size+n
 	}
-	if damage == nil {
+	if unreadable == nil {
 		leave()
 	}
 	// Prefer the batch's error to the cancellation that it caused.
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return damage
+	return unreadable
 }
 
 func (r *restoration) progress(n int64) {

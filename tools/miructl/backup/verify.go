@@ -11,34 +11,41 @@ import (
 	"io"
 	"io/fs"
 	"iter"
-	"os"
-	"path/filepath"
 
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// CheckFiles compares the presence and size of each file with the manifest. It reads no data.
-func (m Manifest) CheckFiles(dir string) error {
+// Check compares the presence and size of each part with the manifest, and returns the verified
+// attachments. It reads no part.
+func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
+	sizes, err := at.List(ctx, ownFile.MatchString)
+	if err != nil {
+		return nil, err
+	}
 	for _, f := range m.Files {
-		path := filepath.Join(dir, f.Name)
-		switch info, err := os.Stat(path); {
-		case errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("%s: %w: the file is missing", path, ErrDamaged)
-		case err != nil:
-			return err
-		case info.Size() != f.Stored:
-			return fmt.Errorf("%s: %w: the file has %s, the manifest says %d", path, ErrDamaged, plural.Of(info.Size(), "byte"), f.Stored)
+		switch size, found := sizes[f.Name]; {
+		case !found:
+			return nil, damage(at, f.Name, "the file is missing")
+		case size != f.Stored:
+			return nil, damage(at, f.Name, fmt.Sprintf("the file has %s, the manifest says %d", plural.Of(size, "byte"), f.Stored))
 		}
 	}
-	return nil
+	return m.attachments(ctx, at, sizes)
+}
+
+func damage(at Location, name, how string) error {
+	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
 
 // Verify reads everything and compares it with the manifest.
-func (m Manifest) Verify(ctx context.Context, dir string, done *bulk.Progress) error {
+func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
+	if _, err := m.Check(ctx, at); err != nil {
+		return err
+	}
 	var expiring int64
-	for r, err := range m.records(ctx, dir) {
+	for r, err := range m.records(ctx, at) {
 		if err != nil {
 			return err
 		}
@@ -56,12 +63,12 @@ func (m Manifest) Verify(ctx context.Context, dir string, done *bulk.Progress) e
 
 // records yields all records in key order and stops at the first error. A part is checked
 // against the manifest only after its records were yielded.
-func (m Manifest) records(ctx context.Context, dir string) iter.Seq2[*kvpb.Record, error] {
+func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
 		var last []byte
 		for _, about := range m.Files {
 			stopped := false
-			err := about.read(dir, func(r *kvpb.Record) error {
+			err := about.read(ctx, at, func(r *kvpb.Record) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
@@ -79,7 +86,7 @@ func (m Manifest) records(ctx context.Context, dir string) iter.Seq2[*kvpb.Recor
 				return
 			}
 			if err != nil {
-				yield(nil, fmt.Errorf("%s: %w", filepath.Join(dir, about.Name), err))
+				yield(nil, fmt.Errorf("%s: %w", pathOf(at, about.Name), err))
 				return
 			}
 		}
@@ -90,8 +97,8 @@ var errStopped = errors.New("the caller stopped reading")
 
 // read hands the records of a part to take, and then compares it with what the
 // manifest says.
-func (f File) read(dir string, take func(*kvpb.Record) error) error {
-	file, err := os.Open(filepath.Join(dir, f.Name))
+func (f File) read(ctx context.Context, at Location, take func(*kvpb.Record) error) error {
+	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the file is missing", ErrDamaged)
 	}

@@ -2,10 +2,9 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,39 +22,40 @@ func newBackup(e *env) *cobra.Command {
 	return group("backup", "Create, inspect and restore backups", newBackupCreate(e), newBackupLs(e), newBackupRestore(e))
 }
 
-func newBackupCreate(e *env) *cobra.Command {
-	var rate string
-	cmd := &cobra.Command{
-		Use:   "create DIR",
-		Short: "Write all keys to a directory",
-		Long: `Write all keys, with their values and expiries, to a directory that holds no
-backup. The cluster keeps serving. A backup is not a point-in-time snapshot: each
-record was current at some time during the backup. A failed or interrupted backup
-removes its files. It holds no users, roles or quotas: see miructl auth export.`,
-		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			limit, err := parseRate(rate)
-			if err != nil {
-				return misuse{err}
-			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.createBackup(ctx, cmd, kv, args[0], limit)
-			})
-		},
-	}
-	cmd.Flags().StringVar(&rate, "rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
-	return cmd
+// createFlags are the choices of backup create.
+type createFlags struct {
+	rate  uint64
+	users bool
 }
 
-// noPipe refuses "-", which elsewhere means standard input or output, unless it holds a backup.
-func noPipe(_ *cobra.Command, dirs []string) error {
-	if !slices.Contains(dirs, "-") {
-		return nil
+func newBackupCreate(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create LOCATION",
+		Short: "Write all keys and the settings to a directory or to S3",
+		Long: `Write all keys, with their values and expiries, and the cluster's settings to a
+location that holds no backup. The cluster keeps serving. A backup is not a
+point-in-time snapshot: each record was current at some time during the backup.
+A failed or interrupted backup removes its files. If the settings or users cannot
+be read, the backup is made without them, with a warning.` + locationHelp,
+		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
-	if _, err := backup.ReadManifest("-"); !errors.Is(err, backup.ErrNoBackup) {
-		return nil
+	var flags createFlags
+	s3 := addS3Flags(cmd)
+	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
+	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if flags.rate, err = parseRate(*rate); err != nil {
+			return misuse{err}
+		}
+		to, err := e.locate(args[0], *s3)
+		if err != nil {
+			return err
+		}
+		return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.createBackup(ctx, cmd, kv, to, flags)
+		})
 	}
-	return errors.New("a backup is a directory and cannot pass through a pipe: name a directory, and pack it with tar")
+	return cmd
 }
 
 func parseRate(text string) (uint64, error) {
@@ -69,22 +69,41 @@ func parseRate(text string) (uint64, error) {
 	return n, nil
 }
 
-func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.Client, dir string, rate uint64) error {
+func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.Client, to backup.Location, flags createFlags) error {
 	o, keys, err := e.origin(ctx)
 	if err != nil {
 		return err
 	}
-	o.Rate = rate
+	o.Rate = flags.rate
+	o.Attachments = e.attachments(ctx, cmd, flags)
 	var p bulk.Progress
 	begin := time.Now()
 	finish := draw(cmd.ErrOrStderr(), keys, p.Records.Load, inKeys...)
-	m, err := backup.Create(ctx, kv, dir, o, &p)
+	m, err := backup.Create(ctx, kv, to, o, &p)
 	finish()
 	if err != nil {
-		return fmt.Errorf("stopped after %s; no backup was made: %w", plural.Of(p.Records.Load(), "key"), err)
+		return backupError(fmt.Errorf("stopped after %s; no backup was made: %w", plural.Of(p.Records.Load(), "key"), err))
 	}
-	view := createdView{viewBackup(dir, m), p.Retries.Load(), time.Since(begin).Seconds()}
+	view := createdView{viewBackup(to, m, o.Attachments), p.Retries.Load(), time.Since(begin).Seconds()}
 	return e.show(cmd, view, view.show)
+}
+
+// attachments reads what a backup holds beside the keys. A backup of the keys alone is better than
+// none, so a failure is a warning.
+func (e *env) attachments(ctx context.Context, cmd *cobra.Command, flags createFlags) backup.Attachments {
+	attached := backup.Attachments{}
+	attach := func(name string, save func(context.Context) ([]byte, error)) {
+		if text, err := save(ctx); err == nil {
+			attached[name] = text
+		} else if ctx.Err() == nil {
+			warnf(cmd, "the backup will hold no %s: %v", name, err)
+		}
+	}
+	attach(backup.SettingsAttachment, e.saveSettings)
+	if flags.users {
+		attach(backup.UsersAttachment, e.saveUsers)
+	}
+	return attached
 }
 
 // origin identifies the cluster and estimates its key count (-1 if unknown). Routers also know
@@ -130,19 +149,9 @@ func (v createdView) show(out io.Writer) {
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}
-	fmt.Fprintln(out)
+	fmt.Fprintf(out, "; holds %s\n", strings.Join(v.Holds, ", "))
 }
 
 func perSecond(n int64, seconds float64) string {
 	return bytesText(uint64(float64(n) / max(seconds, 0.001)))
-}
-
-// damaged converts the errors that scripts branch on to exit code 6.
-func damaged(err error) error {
-	for _, no := range []error{backup.ErrDamaged, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict} {
-		if errors.Is(err, no) {
-			return negative{err}
-		}
-	}
-	return err
 }

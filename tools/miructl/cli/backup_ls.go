@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -15,55 +16,59 @@ import (
 )
 
 func newBackupLs(e *env) *cobra.Command {
-	var verify bool
 	cmd := &cobra.Command{
-		Use:   "ls DIR...",
+		Use:   "ls LOCATION...",
 		Short: "Describe and verify backups",
 		Long: `Describe backups without contacting a cluster, and check that each file is there and
 has its size. --verify reads all data and compares it with the manifest.
-Exit code 6: a backup is damaged or missing.`,
+Exit code 6: a backup is damaged or missing.` + locationHelp,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			view := backupsView{Backups: []backupView{}}
-			var failures []error
-			for _, dir := range args {
-				v, err := describeBackup(cmd.Context(), cmd.ErrOrStderr(), dir, verify)
-				if interrupted := cmd.Context().Err(); interrupted != nil {
-					return interrupted
-				}
-				if err != nil {
-					failures = append(failures, err)
-				}
-				view.Backups = append(view.Backups, v)
-			}
-			if err := e.show(cmd, view, view.show); err != nil {
+	}
+	s3 := addS3Flags(cmd)
+	verify := cmd.Flags().Bool("verify", false, "read everything")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		view := backupsView{Backups: []backupView{}}
+		var failures []error
+		for _, name := range args {
+			at, err := e.locate(name, *s3)
+			if err != nil {
 				return err
 			}
-			return damaged(errors.Join(failures...))
-		},
+			v, err := describeBackup(cmd.Context(), cmd.ErrOrStderr(), at, *verify)
+			if interrupted := cmd.Context().Err(); interrupted != nil {
+				return interrupted
+			}
+			if err != nil {
+				failures = append(failures, err)
+			}
+			view.Backups = append(view.Backups, v)
+		}
+		if err := e.show(cmd, view, view.show); err != nil {
+			return err
+		}
+		return backupError(errors.Join(failures...))
 	}
-	cmd.Flags().BoolVar(&verify, "verify", false, "read everything")
 	return cmd
 }
 
 // describeBackup describes a backup, also one that cannot be read.
-func describeBackup(ctx context.Context, progress io.Writer, dir string, verify bool) (backupView, error) {
-	m, err := backup.ReadManifest(dir)
+func describeBackup(ctx context.Context, progress io.Writer, at backup.Location, verify bool) (backupView, error) {
+	m, err := backup.ReadManifest(ctx, at)
 	if err != nil {
-		return backupView{Dir: dir, State: "unreadable", Error: err.Error()}, err
+		return backupView{Dir: at.String(), State: "unreadable", Error: err.Error()}, err
 	}
-	v := viewBackup(dir, m)
-	err = m.CheckFiles(dir)
+	attached, err := m.Check(ctx, at)
+	v := viewBackup(at, m, attached)
 	if err == nil && verify {
 		var p bulk.Progress
 		finish := draw(progress, m.Bytes, p.Bytes.Load)
-		err = m.Verify(ctx, dir, &p)
+		err = m.Verify(ctx, at, &p)
 		finish()
 	}
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		v.State, v.Error = "damaged", err.Error()
-	case err != nil: // of this machine, such as a disk
+	case err != nil: // such as that of a disk or a network
 		v.State, v.Error = "unreadable", err.Error()
 	case verify:
 		v.State = "verified"
@@ -88,12 +93,14 @@ type backupView struct {
 	Bytes    int64     `json:"bytes"`
 	Stored   int64     `json:"stored"`
 	Files    int       `json:"files"`
+	Holds    []string  `json:"holds,omitempty"` // keys, settings, users
 }
 
-func viewBackup(dir string, m backup.Manifest) backupView {
+func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachments) backupView {
 	return backupView{
-		Dir: dir, State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
+		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
 		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files),
+		Holds: append([]string{"keys"}, attached.Names()...),
 	}
 }
 
@@ -106,9 +113,9 @@ func (v backupsView) show(out io.Writer) {
 		}
 		rows = append(rows, table.Row{
 			b.Dir, b.State, b.Cluster, b.Started.Format(time.RFC3339), b.Ended.Sub(b.Started).Round(100 * time.Millisecond),
-			fmt.Sprint(b.Keys), fmt.Sprint(b.Expiring), bytesText(uint64(b.Bytes)), bytesText(uint64(b.Stored)),
+			fmt.Sprint(b.Keys), fmt.Sprint(b.Expiring), bytesText(uint64(b.Bytes)), bytesText(uint64(b.Stored)), strings.Join(b.Holds, ","),
 		})
 	}
-	grid(out, table.Row{"dir", "state", "cluster", "started", "took", "keys", "expiring", "size", "stored"}, rows,
+	grid(out, table.Row{"dir", "state", "cluster", "started", "took", "keys", "expiring", "size", "stored", "holds"}, rows,
 		"took", "keys", "expiring", "size", "stored")
 }

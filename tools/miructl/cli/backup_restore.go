@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -14,73 +15,160 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
+// restoreRun is one run of backup restore. After all checks it applies the settings, so that the
+// keys are placed by them. The users come last, because their quotas would slow or stop the keys.
+type restoreRun struct {
+	env *env
+	cmd *cobra.Command
+
+	options                      backup.RestoreOptions
+	settings, users, noKeys, yes bool
+
+	from     backup.Location
+	manifest backup.Manifest
+	attached backup.Attachments
+	view     restoredView
+}
+
 func newBackupRestore(e *env) *cobra.Command {
-	var o backup.RestoreOptions
-	var existing string
-	var yes bool
 	cmd := &cobra.Command{
-		Use:   "restore DIR",
+		Use:   "restore LOCATION",
 		Short: "Restore a backup into a cluster",
 		Long: `Restore a backup into a cluster with any number of shards. The whole backup is
 verified before the first write. Keys keep their expiry time; expired keys are skipped.
 
+A setting is applied if the cluster has left it at its default and can satisfy it.
+--users adds users, roles and quotas, and never changes your own user or its roles.
+The output lists what was applied and what was not.
+
 Use --merge if the cluster is not empty, or to resume an interrupted restore.
---merge --existing overwrite replaces values, so it asks for confirmation.
+--existing overwrite replaces values and users, so it asks for confirmation.
 
 Exit code 6: the backup is damaged, the cluster is not empty, or, with --existing
-fail, it holds a key of the backup.`,
+fail, it holds a key or user of the backup.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Existing = backup.Existing(existing)
-			switch o.Existing {
-			case backup.Skip, backup.Overwrite, backup.Fail:
-			default:
-				return misuse{fmt.Errorf("--existing %q: choose skip, overwrite or fail", existing)}
-			}
-			m, err := backup.ReadManifest(args[0])
-			if err == nil {
-				err = m.CheckFiles(args[0])
-			}
-			if err != nil {
-				return damaged(err)
-			}
-			if o.Replaces() && !yes {
-				if err := confirm(cmd, "overwrite existing keys"); err != nil {
-					return err
-				}
-			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.restoreBackup(ctx, cmd, kv, args[0], m, o)
-			})
-		},
 	}
-	cmd.Flags().BoolVar(&o.Merge, "merge", false, "allow a cluster that holds keys")
-	cmd.Flags().StringVar(&existing, "existing", string(backup.Skip), "how to handle existing keys: skip, overwrite or fail")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask before existing keys are overwritten")
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "check everything, and write nothing")
-	cmd.Flags().DurationVar(&o.Patience, "patience", time.Minute, "how long to retry one batch")
+	r, s3 := &restoreRun{env: e, cmd: cmd}, addS3Flags(cmd)
+	cmd.Flags().BoolVar(&r.options.Merge, "merge", false, "allow a cluster that holds keys")
+	cmd.Flags().StringVar((*string)(&r.options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
+	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge or --no-keys)")
+	cmd.Flags().BoolVar(&r.users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
+	cmd.Flags().BoolVar(&r.noKeys, "no-keys", false, "restore only what --settings and --users ask for")
+	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask before existing keys or users are overwritten")
+	cmd.Flags().BoolVar(&r.options.DryRun, "dry-run", false, "check everything, and write nothing")
+	cmd.Flags().DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one batch")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if err := r.completeFlags(); err != nil {
+			return misuse{err}
+		}
+		if r.from, err = e.locate(args[0], *s3); err != nil {
+			return err
+		}
+		return r.run(cmd.Context())
+	}
 	return cmd
 }
 
-func (e *env) restoreBackup(ctx context.Context, cmd *cobra.Command, kv *client.Client, dir string, m backup.Manifest, o backup.RestoreOptions) error {
-	var p bulk.Progress
+func (r *restoreRun) completeFlags() error {
+	switch r.options.Existing {
+	case backup.Skip, backup.Overwrite, backup.Fail:
+	default:
+		return fmt.Errorf("--existing %q: choose skip, overwrite or fail", r.options.Existing)
+	}
+	if !r.cmd.Flags().Changed("settings") {
+		r.settings = !r.options.Merge && !r.noKeys // a cluster in use keeps its settings
+	}
+	if r.noKeys && !r.settings && !r.users {
+		return errors.New("--no-keys leaves nothing to restore: add --settings or --users")
+	}
+	return nil
+}
+
+func (r *restoreRun) run(ctx context.Context) error {
+	if err := r.prepare(ctx); err != nil {
+		return backupError(err)
+	}
 	begin := time.Now()
-	finish := draw(cmd.ErrOrStderr(), m.Bytes*o.Passes(), p.Bytes.Load)
-	restored, err := backup.Restore(ctx, backup.To(kv), dir, m, o, &p)
-	finish()
-	if err != nil && restored.Written+restored.Unknown == 0 {
-		return damaged(err)
+	r.view = restoredView{Dir: r.from.String(), DryRun: r.options.DryRun, Changes: []backup.Change{}, noKeys: r.noKeys}
+	err := r.restore(ctx)
+	r.view.Seconds = time.Since(begin).Seconds()
+	if err != nil {
+		if anyApplied(r.view.Changes) && !r.options.DryRun {
+			r.view.showChanges(r.cmd.ErrOrStderr())
+		}
+		return err
+	}
+	return r.env.show(r.cmd, r.view, r.view.show)
+}
+
+// prepare reads what describes the backup, and asks for confirmation.
+func (r *restoreRun) prepare(ctx context.Context) (err error) {
+	if r.manifest, err = backup.ReadManifest(ctx, r.from); err != nil {
+		return err
+	}
+	if r.attached, err = r.manifest.Check(ctx, r.from); err != nil {
+		return err
+	}
+	if r.users {
+		if _, err := r.restoreUsers(ctx, false); err != nil {
+			return fmt.Errorf("nothing was restored: %w", err)
+		}
+	}
+	replacesKeys := r.options.Replaces() && !r.noKeys
+	replacesUsers := r.users && r.options.Existing == backup.Overwrite && !r.options.DryRun
+	switch {
+	case r.yes:
+	case replacesKeys && replacesUsers:
+		return confirm(r.cmd, "overwrite existing keys and users")
+	case replacesKeys:
+		return confirm(r.cmd, "overwrite existing keys")
+	case replacesUsers:
+		return confirm(r.cmd, "overwrite existing users")
+	}
+	return nil
+}
+
+func (r *restoreRun) restore(ctx context.Context) (err error) {
+	if r.noKeys {
+		err = backupError(r.restoreSettings(ctx))
+	} else {
+		r.options.Checked = r.restoreSettings
+		err = r.env.withKV(ctx, r.restoreKeys)
 	}
 	if err != nil {
-		resume := backup.Skip // Fail would meet the keys of this run
-		if o.Existing == backup.Overwrite {
-			resume = backup.Overwrite
-		}
-		err = fmt.Errorf("stopped after %s written: %w\nResume with --merge --existing %s.", plural.Of(restored.Written, "key"), err, resume)
-		return withUnknown(damaged(err), restored.Unknown)
+		return err
 	}
-	view := restoredView{Dir: dir, DryRun: o.DryRun, Restored: restored, Retries: p.Retries.Load(), Seconds: time.Since(begin).Seconds()}
-	return e.show(cmd, view, view.show)
+	if !r.users {
+		r.reportUsersLeftOut()
+		return nil
+	}
+	changes, err := r.restoreUsers(ctx, !r.options.DryRun)
+	if err != nil {
+		return fmt.Errorf("%w\nOnly the users are left to restore: use --no-keys --users.", backupError(err))
+	}
+	r.report(changes...)
+	return nil
+}
+
+func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
+	var p bulk.Progress
+	finish := draw(r.cmd.ErrOrStderr(), r.manifest.Bytes*r.options.Passes(), p.Bytes.Load)
+	restored, err := backup.Restore(ctx, backup.To(kv), r.from, r.manifest, r.options, &p)
+	finish()
+	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
+	if err == nil || restored.Written+restored.Unknown == 0 {
+		return backupError(err)
+	}
+	resume := backup.Skip // Fail would meet the keys of this run
+	if r.options.Existing == backup.Overwrite {
+		resume = backup.Overwrite
+	}
+	err = fmt.Errorf("stopped after %s written: %w\nResume with --merge --existing %s.", plural.Of(restored.Written, "key"), err, resume)
+	return withUnknown(backupError(err), restored.Unknown)
+}
+
+func (r *restoreRun) report(changes ...backup.Change) {
+	r.view.Changes = append(r.view.Changes, changes...)
 }
 
 type restoredView struct {
@@ -89,16 +177,38 @@ type restoredView struct {
 	backup.Restored
 	Retries int64   `json:"retries"`
 	Seconds float64 `json:"seconds"`
+	// Changes are the differences in settings, users, roles and quotas.
+	Changes []backup.Change `json:"changes"`
+
+	noKeys bool
 }
 
 func (v restoredView) show(out io.Writer) {
-	written := "written"
-	if v.DryRun {
-		written = "would be written"
+	if v.noKeys {
+		fmt.Fprintf(out, "%s: keys left out", v.Dir)
+	} else {
+		written := "written"
+		if v.DryRun {
+			written = "would be written"
+		}
+		fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, plural.Of(v.Written, "key"), written, v.Existing, v.Expired, v.Seconds)
 	}
-	fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, plural.Of(v.Written, "key"), written, v.Existing, v.Expired, v.Seconds)
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}
 	fmt.Fprintln(out)
+	v.showChanges(out)
+}
+
+func (v restoredView) showChanges(out io.Writer) {
+	for _, c := range v.Changes {
+		line := fmt.Sprintf("%s: %s", c.Outcome, c.What)
+		if v.DryRun && c.Outcome == backup.Applied {
+			line = "would be " + line
+		}
+		if c.Note != "" {
+			line += ": " + c.Note
+		}
+		fmt.Fprintln(out, escapeControls(line))
+	}
 }

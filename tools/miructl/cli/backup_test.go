@@ -25,7 +25,7 @@ func (oneKey) Scan(context.Context, client.Range) iter.Seq2[client.Record, error
 // backUp makes a backup of one key.
 func backUp(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "b")
-	if _, err := backup.Create(t.Context(), oneKey{}, dir, backup.Options{Cluster: "abc"}, new(bulk.Progress)); err != nil {
+	if _, err := backup.Create(t.Context(), oneKey{}, backup.Directory(dir), backup.Options{Cluster: "abc"}, new(bulk.Progress)); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -78,6 +78,9 @@ func TestBackupArgumentsAreCheckedBeforeConnecting(t *testing.T) {
 		{"backup restore -", 2, "pipe"},
 		{"backup ls x -", 2, "pipe"},
 		{"backup restore x", 6, "no backup in x"},
+		{"backup restore x --no-keys", 2, "add --settings or --users"},
+		{"backup create gs://bucket/b", 2, "cannot be at gs://"},
+		{"backup create s3://", 2, "s3://BUCKET/PREFIX"},
 		{"backup ls", 2, "at least 1 arg"},
 	} {
 		if got := run(strings.Fields(c.args)...); got.code != c.code || !strings.Contains(got.err, c.says) {

@@ -24,6 +24,8 @@
 //	the rows of settings fixed at creation           settled.go
 //	`kv get`, `del`; `put`, `cas`; `load`, `verify`  kv.go; kv_put.go; kv_bulk.go
 //	batches of `load`, `verify`; of a restore        tools/miructl/bulk; tools/miructl/backup/restore.go
+//	`backup create`; its locations and exit codes    backup.go; backup_location.go
+//	the settings and users in a backup               backup_settings.go, backup_users.go
 //	`auth export`, `import`; their file              auth_export.go; auth_file.go
 //	a setting's name or help; an issue's text        pd/placement/settings.go; see package pd
 package cli

@@ -1,0 +1,107 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Attachments are the JSON documents that a backup holds beside its keys. A name consists of
+// lower-case letters. Unknown ones are verified like the others.
+type Attachments map[string][]byte
+
+// The names of attachments.
+const (
+	SettingsAttachment = "settings"
+	UsersAttachment    = "users"
+)
+
+const (
+	// sumsName is a file in the format of sha256sum.
+	sumsName = "miruvor.sha256"
+	// maxAttachmentBytes bounds all attachments together. The largest access policy needs 16 MiB.
+	maxAttachmentBytes = 32 << 20
+)
+
+var attachmentFile = regexp.MustCompile(`^miruvor-([a-z]+)\.json$`)
+
+func attachmentName(name string) string { return "miruvor-" + name + ".json" }
+
+// Names returns the sorted names.
+func (a Attachments) Names() []string { return slices.Sorted(maps.Keys(a)) }
+
+// sums returns the file of checksums. It covers the manifest, so that attachments cannot pass for
+// those of another backup.
+func (m Manifest) sums(attached Attachments) (text []byte) {
+	for _, f := range m.Files {
+		text = fmt.Appendf(text, "%s  %s\n", f.SHA256, f.Name)
+	}
+	for _, name := range attached.Names() {
+		text = fmt.Appendf(text, "%s  %s\n", sumOf(attached[name]), attachmentName(name))
+	}
+	return fmt.Appendf(text, "%s  %s\n", m.sum, manifestName)
+}
+
+func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
+
+// attachments reads the attachments among the listed files, and compares them with the checksums.
+func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
+	attached, room, expectSums := Attachments{}, int64(maxAttachmentBytes), false
+	for file, size := range sizes {
+		expectSums = expectSums || strings.HasPrefix(file, "miruvor")
+		name := attachmentFile.FindStringSubmatch(file)
+		if name == nil {
+			continue
+		}
+		if room -= size; room < 0 {
+			return nil, damage(at, file, "the file is too large")
+		}
+		text, err := readFile(ctx, at, file, size)
+		if err != nil {
+			return nil, err
+		}
+		attached[name[1]] = text
+	}
+	if !expectSums { // a backup of release 0.1 or 0.2
+		return attached, nil
+	}
+	if _, found := sizes[sumsName]; !found {
+		return nil, damage(at, sumsName, "the file is missing")
+	}
+	stored, err := readFile(ctx, at, sumsName, maxManifestBytes)
+	if err != nil {
+		return nil, err
+	}
+	if actual := m.sums(attached); !bytes.Equal(stored, actual) {
+		return nil, explainSums(at, string(stored), string(actual), sizes)
+	}
+	return attached, nil
+}
+
+// explainSums names a file in which two lists of checksums differ.
+func explainSums(at Location, stored, actual string, sizes map[string]int64) error {
+	fileOf := func(line string) string {
+		_, name, _ := strings.Cut(strings.TrimSpace(line), "  ")
+		return name
+	}
+	for line := range strings.Lines(stored) {
+		if _, found := sizes[fileOf(line)]; !found && ownFile.MatchString(fileOf(line)) {
+			return damage(at, fileOf(line), "the file is missing")
+		}
+	}
+	listed := map[string]bool{}
+	for line := range strings.Lines(stored) {
+		listed[line] = true
+	}
+	for line := range strings.Lines(actual) {
+		if !listed[line] {
+			return damage(at, fileOf(line), "its checksum is not in "+sumsName)
+		}
+	}
+	return damage(at, sumsName, "it has lines that belong to no file")
+}

@@ -1,0 +1,88 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Location is where the files of one backup are. It may hold other entries, which are never
+// touched.
+type Location interface {
+	// String is the location as the user named it.
+	String() string
+	// PartBytes is the size at which a part should be closed.
+	PartBytes() int64
+	// List returns the size of each entry whose name matches. It sees every write that has
+	// returned, also those of other processes.
+	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)
+	// Open reads a file. The error for a missing one is fs.ErrNotExist.
+	Open(ctx context.Context, name string) (io.ReadCloser, error)
+	// WriteFile stores a small file atomically and durably.
+	WriteFile(ctx context.Context, name string, data []byte) error
+	// Create begins a file of about PartBytes.
+	Create(name string) (Writer, error)
+	// Remove removes a file, if it exists.
+	Remove(ctx context.Context, name string) error
+}
+
+// Writer is a file that is being written. Either Commit or Abandon ends it.
+type Writer interface {
+	io.Writer
+	// Commit makes the file and its name durable.
+	Commit(ctx context.Context) error
+	Abandon()
+}
+
+// ownFile matches the files of a backup, also half-written ones. The prefix keeps them apart from
+// what scripts add, such as users.json or SHA256SUMS.
+var ownFile = regexp.MustCompile(`^(part-\d{6,}|(manifest\.json|miruvor\.sha256|miruvor-[a-z]+\.json|miruvor-[a-z2-7]+\.claim)(\.tmp)?)$`)
+
+// claim makes this backup the only writer of its location. It writes a file with a random name,
+// and goes on only if a listing then shows no other file of a backup. Of two backups, the one that
+// lists later sees the other's claim, so at most one goes on.
+//
+// This needs no conditional write, which some S3 servers ignore. The claim stays, so that a backup
+// needs no right to delete.
+func (c *creation) claim(ctx context.Context) error {
+	name := "miruvor-" + strings.ToLower(rand.Text()) + ".claim"
+	if err := c.mustBeAlone(ctx, name); err != nil { // leaves an existing backup untouched
+		return err
+	}
+	if err := c.writeFile(ctx, name, []byte("This file keeps other backups out of this location.\n")); err != nil {
+		return err
+	}
+	return c.mustBeAlone(ctx, name)
+}
+
+func (c *creation) mustBeAlone(ctx context.Context, claim string) error {
+	others, err := c.to.List(ctx, func(name string) bool { return name != claim && ownFile.MatchString(name) })
+	if err != nil || len(others) == 0 {
+		return err
+	}
+	if _, complete := others[manifestName]; complete {
+		return fmt.Errorf("%s holds a backup already: choose another location", c.to)
+	}
+	return fmt.Errorf("%s holds %s of a backup that is running or was cut off: choose another location, or remove the files of that backup",
+		c.to, slices.Min(slices.Collect(maps.Keys(others))))
+}
+
+// readFile returns at most limit bytes of a file.
+func readFile(ctx context.Context, at Location, name string, limit int64) ([]byte, error) {
+	file, err := at.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return io.ReadAll(io.LimitReader(file, limit))
+}
+
+// pathOf names a file in a message.
+func pathOf(at Location, name string) string {
+	return strings.TrimSuffix(at.String(), "/") + "/" + name
+}

@@ -1,0 +1,171 @@
+package s3
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"gopkg.in/ini.v1"
+)
+
+const (
+	scheme          = "s3://"
+	defaultEndpoint = "https://s3.amazonaws.com"
+)
+
+// Options say how to reach S3. An empty text is taken from the AWS environment variables, and then
+// from the profile in the AWS config file.
+type Options struct {
+	// Endpoint is a URL. The default is Amazon's.
+	Endpoint string
+	// Region is asked of the server by default.
+	Region string
+	// CA is a PEM file that replaces the system's CAs.
+	CA string
+	// InstanceRole takes the credentials from the role of this machine, container or pod.
+	// Without it no metadata service is contacted.
+	InstanceRole bool
+	// Timeout bounds the opening of a connection. Three times as long without a byte ends a
+	// request. Default 10 s.
+	Timeout time.Duration
+	// Patience is how long a request is repeated, once the server has answered any. Default 1 min.
+	Patience time.Duration
+}
+
+func (o Options) withDefaults(profile *ini.Section) Options {
+	o.Endpoint = cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), profile.Key("endpoint_url").String(), defaultEndpoint)
+	o.Region = cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), profile.Key("region").String())
+	o.CA = cmp.Or(o.CA, os.Getenv("AWS_CA_BUNDLE"), profile.Key("ca_bundle").String())
+	o.Timeout = cmp.Or(o.Timeout, 10*time.Second)
+	o.Patience = cmp.Or(o.Patience, time.Minute)
+	return o
+}
+
+// Names reports whether a location is meant for S3.
+func Names(location string) bool { return strings.HasPrefix(strings.ToLower(location), scheme) }
+
+// parseLocation returns the bucket, and a prefix that is empty or ends with a slash. Its errors
+// do not repeat the location, into which a user may have put a secret.
+func parseLocation(location string) (bucket, prefix string, err error) {
+	bucket, prefix, _ = strings.Cut(location[len(scheme):], "/")
+	if strings.ContainsAny(bucket, ":@") || strings.Contains(location, "?") || s3utils.CheckValidBucketName(bucket) != nil {
+		return "", "", errors.New("write a location in S3 as s3://BUCKET/PREFIX, without credentials, host or query: the server goes into --s3-endpoint")
+	}
+	if prefix == "" {
+		return bucket, "", nil
+	}
+	prefix = strings.TrimSuffix(prefix, "/")
+	if slices.ContainsFunc(strings.Split(prefix, "/"), func(s string) bool { return s == "" || s == "." || s == ".." }) {
+		return "", "", errors.New(`the prefix in S3 has "//", "." or "..", which servers treat differently: is a variable empty?`)
+	}
+	return bucket, prefix + "/", nil
+}
+
+// parseEndpoint takes a host without a scheme as HTTPS. Its error does not repeat the text either.
+func parseEndpoint(text string) (*url.URL, error) {
+	if !strings.Contains(text, "://") {
+		text = "https://" + text
+	}
+	u, err := url.Parse(strings.TrimSuffix(text, "/"))
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.Path+u.RawQuery+u.Fragment != "" {
+		return nil, errors.New("write the S3 endpoint as https://HOST[:PORT] or http://HOST[:PORT], without credentials or a bucket")
+	}
+	return u, nil
+}
+
+func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
+
+// readProfile returns the profile's section of the AWS config file, which may be empty.
+func readProfile() (*ini.Section, error) {
+	config, err := readAWSFile("AWS_CONFIG_FILE", "config")
+	if err != nil {
+		return nil, err
+	}
+	if section, err := config.GetSection("profile " + profileName()); err == nil {
+		return section, nil
+	}
+	return config.Section(profileName()), nil
+}
+
+func readAWSFile(variable, name string) (*ini.File, error) {
+	home, _ := os.UserHomeDir()
+	path := os.Getenv(variable)
+	if path == "" && home != "" {
+		path = filepath.Join(home, ".aws", name)
+	}
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
+	if err != nil { // it quotes the line, which may hold a secret
+		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
+	}
+	return file, nil
+}
+
+// findCredentials chooses one source. It never falls back to anonymous requests.
+func findCredentials(instanceRole bool) (*credentials.Credentials, error) {
+	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	switch {
+	case instanceRole:
+		return roleCredentials()
+	case id != "" && secret != "":
+		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
+	case id != "" || secret != "":
+		return nil, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
+	}
+	if _, err := readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials"); err != nil {
+		return nil, err
+	}
+	const remedy = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"
+	found := credentials.NewFileAWSCredentials("", profileName())
+	value, err := found.GetWithContext(nil)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !ini.IsErrDelimiterNotFound(err) {
+		return nil, fmt.Errorf("no credentials for S3 in the profile %s (%w): %s", profileName(), err, remedy)
+	}
+	if value.AccessKeyID == "" {
+		return nil, errors.New("no credentials for S3: " + remedy)
+	}
+	return found, nil
+}
+
+// roleCredentials asks for the role of a pod, a container or the machine, as the environment says.
+func roleCredentials() (*credentials.Credentials, error) {
+	role := &credentials.IAM{Client: roleClient()}
+	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
+		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
+	}
+	found := credentials.New(role)
+	if _, err := found.GetWithContext(nil); err != nil {
+		return nil, fmt.Errorf("--s3-instance-role: has this machine a role? %w", err)
+	}
+	return found, nil
+}
+
+func tlsConfig(caFile string) (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if caFile == "" {
+		return config, nil
+	}
+	text, err := os.ReadFile(caFile)
+	if err != nil {
+		return nil, fmt.Errorf("the CA of S3: %w", err)
+	}
+	config.RootCAs = x509.NewCertPool()
+	if !config.RootCAs.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("the CA of S3: %s holds no certificate in PEM form", caFile)
+	}
+	return config, nil
+}

@@ -1,0 +1,135 @@
+package s3
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// partBytes bounds the memory of an upload, together with one block.
+const partBytes = 32 << 20
+
+// Prefix is a backup.Location in a bucket.
+type Prefix struct {
+	client         *minio.Core
+	endpoint       *url.URL
+	bucket, prefix string
+	patience       time.Duration
+	// answered is set once a request has succeeded. Before that, a failure is more likely a wrong
+	// endpoint than an outage.
+	answered atomic.Bool
+}
+
+// Open returns the location s3://BUCKET/PREFIX. It finds the credentials, and does not contact S3.
+func Open(location string, o Options) (*Prefix, error) {
+	bucket, prefix, err := parseLocation(location)
+	if err != nil {
+		return nil, err
+	}
+	profile, err := readProfile()
+	if err != nil {
+		return nil, err
+	}
+	o = o.withDefaults(profile)
+	endpoint, err := parseEndpoint(o.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	trust, err := tlsConfig(o.CA)
+	if err != nil {
+		return nil, err
+	}
+	secrets, err := findCredentials(o.InstanceRole)
+	if err != nil {
+		return nil, err
+	}
+	client, err := minio.NewCore(endpoint.Host, &minio.Options{
+		Creds: secrets, Secure: endpoint.Scheme == "https", Region: o.Region, Transport: newTransport(trust, o.Timeout),
+		MaxRetries: 1, // see retry
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Prefix{client: client, endpoint: endpoint, bucket: bucket, prefix: prefix, patience: o.Patience}, nil
+}
+
+func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
+
+// PartBytes implements backup.Location.
+func (p *Prefix) PartBytes() int64 { return partBytes }
+
+// List implements backup.Location.
+func (p *Prefix) List(ctx context.Context, match func(string) bool) (sizes map[string]int64, err error) {
+	err = p.retry(ctx, "list", "", func() error {
+		sizes = map[string]int64{}
+		for object := range p.client.ListObjectsIter(ctx, p.bucket, minio.ListObjectsOptions{Prefix: p.prefix}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			if name := strings.TrimPrefix(object.Key, p.prefix); match(name) {
+				sizes[name] = object.Size
+			}
+		}
+		return ctx.Err() // a cancelled listing just ends
+	})
+	return sizes, err
+}
+
+// Open implements backup.Location.
+func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	d := &download{ctx: ctx, from: p, name: name}
+	if err := p.retry(ctx, "read", name, d.request); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// WriteFile implements backup.Location. The server checks the data against both sums: the
+// signature covers the SHA-256, and a bucket with object lock demands the MD5.
+func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
+	weak, strong := md5.Sum(data), sha256.Sum256(data)
+	return p.retry(ctx, "write", name, func() error {
+		_, err := p.client.PutObject(ctx, p.bucket, p.prefix+name, bytes.NewReader(data), int64(len(data)),
+			base64.StdEncoding.EncodeToString(weak[:]), hex.EncodeToString(strong[:]), minio.PutObjectOptions{DisableContentSha256: true})
+		return err
+	})
+}
+
+// Create implements backup.Location.
+func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to: p, name: name}, nil }
+
+// Remove implements backup.Location.
+func (p *Prefix) Remove(ctx context.Context, name string) error {
+	err := p.retry(ctx, "remove", name, func() error {
+		return p.client.RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// upload collects a file in memory.
+type upload struct {
+	bytes.Buffer
+	to   *Prefix
+	name string
+}
+
+func (u *upload) Commit(ctx context.Context) error { return u.to.WriteFile(ctx, u.name, u.Bytes()) }
+
+func (u *upload) Abandon() {}

@@ -1,0 +1,169 @@
+package s3
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// These tests cause the faults that a real server does not. TestEndToEndABackupGoesThroughS3 uses one.
+
+const secret = "very-secret"
+
+// isolate hides this machine's AWS configuration, and returns the directory for the test's own.
+func isolate(t *testing.T) string {
+	for _, entry := range os.Environ() {
+		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	dir := t.TempDir()
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "credentials"))
+	return dir
+}
+
+func serve(t *testing.T, handle http.HandlerFunc) string {
+	server := httptest.NewServer(handle)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func openOn(t *testing.T, o Options, handle http.HandlerFunc) *Prefix {
+	isolate(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
+	t.Setenv("AWS_SESSION_TOKEN", secret)
+	o.Endpoint, o.Region = serve(t, handle), "here"
+	p, err := Open("s3://bucket/b", o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestADownloadContinuesAfterABreakAndAStall(t *testing.T) {
+	object := []byte(strings.Repeat("0123456", 1000))
+	var requests atomic.Int32
+	p := openOn(t, Options{Timeout: 100 * time.Millisecond}, func(w http.ResponseWriter, r *http.Request) {
+		whole := httptest.NewRecorder()
+		http.ServeContent(whole, r, "", time.Now(), bytes.NewReader(object))
+		for name, values := range whole.Header() {
+			w.Header()[name] = values
+		}
+		w.WriteHeader(whole.Code)
+		w.Write(whole.Body.Next(3000))
+		if requests.Add(1) == 2 {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		}
+	})
+	file, err := p.Open(t.Context(), "part")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if got, err := io.ReadAll(file); err != nil || !bytes.Equal(got, object) || requests.Load() < 3 {
+		t.Errorf("%d bytes in %d requests, %v", len(got), requests.Load(), err)
+	}
+}
+
+func TestRetriesAreWholeAndBounded(t *testing.T) {
+	var requests atomic.Int32
+	p := openOn(t, Options{}, func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); string(body) != "data" {
+			t.Errorf("the server gets %q", body)
+		}
+		if requests.Add(1) != firstAttempts+2 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	if err := p.WriteFile(t.Context(), "f", []byte("data")); err == nil || requests.Load() != firstAttempts {
+		t.Fatalf("a server that has never answered: %d requests, %v", requests.Load(), err)
+	}
+	if err := p.WriteFile(t.Context(), "f", []byte("data")); err != nil {
+		t.Fatalf("one failure: %v", err)
+	}
+	p.patience = time.Millisecond
+	if err := p.WriteFile(t.Context(), "f", []byte("data")); err == nil || !strings.Contains(err.Error(), "503") {
+		t.Errorf("a long outage: %v", err)
+	}
+}
+
+func TestErrorsHoldNoSecret(t *testing.T) {
+	for _, answer := range []string{"bad header %s", "<Error><Code>InvalidToken</Code><Message>%s</Message></Error>"} {
+		p := openOn(t, Options{}, func(w http.ResponseWriter, r *http.Request) {
+			http.Error(w, fmt.Sprintf(answer, r.Header.Get("X-Amz-Security-Token")), http.StatusBadRequest)
+		})
+		if err := p.WriteFile(t.Context(), "f", nil); err == nil || strings.Contains(err.Error(), secret) {
+			t.Errorf("%s: %v", answer, err)
+		}
+	}
+	for _, c := range []struct{ location, endpoint, credentials, says string }{
+		{"s3://id:" + secret + "@bucket/b", "127.0.0.1:1", "", "without credentials"},
+		{"s3://bucket/b?X-Amz-Signature=" + secret, "127.0.0.1:1", "", "without credentials"},
+		{"s3://bucket//b", "127.0.0.1:1", "", "is a variable empty"},
+		{"s3://bucket/b", "http://id:" + secret + "@127.0.0.1:1", "", "without credentials"},
+		{"s3://bucket/b", "127.0.0.1:1", "[default]\n" + secret + "\n", "has a line"},
+		{"s3://bucket/b", "127.0.0.1:1", "[default]\naws_secret_access_key = " + secret, "no credentials"},
+		{"s3://bucket/b", "127.0.0.1:1", "", "no credentials"},
+	} {
+		os.WriteFile(filepath.Join(isolate(t), "credentials"), []byte(c.credentials), 0o600)
+		_, err := Open(c.location, Options{Endpoint: c.endpoint, Region: "here"})
+		if err == nil || strings.Contains(err.Error(), secret) || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
+	dir := isolate(t)
+	os.WriteFile(dir+"/config", []byte("[profile p]\nregion = there\nendpoint_url = http://127.0.0.1:1\ns3 =\n  addressing_style = path\n"), 0o600)
+	os.WriteFile(dir+"/credentials", []byte("[p]\naws_access_key_id = of-p\naws_secret_access_key = s\n"), 0o600)
+	t.Setenv("AWS_PROFILE", "p")
+	profile, err := readProfile()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if o := (Options{}).withDefaults(profile); o.Region != "there" || o.Endpoint != "http://127.0.0.1:1" {
+		t.Errorf("%+v", o)
+	}
+	found, err := findCredentials(false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if value, _ := found.GetWithContext(nil); value.AccessKeyID != "of-p" {
+		t.Errorf("the access key is %q", value.AccessKeyID)
+	}
+}
+
+func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
+	isolate(t)
+	var asked atomic.Int32
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", serve(t, func(w http.ResponseWriter, r *http.Request) {
+		asked.Add(1)
+		if strings.HasSuffix(r.URL.Path, "/name") {
+			fmt.Fprint(w, `{"Code": "Success", "AccessKeyId": "of-role", "SecretAccessKey": "s", "Expiration": "2100-01-01T00:00:00Z"}`)
+			return
+		}
+		fmt.Fprint(w, "name")
+	}))
+	if _, err := findCredentials(false); err == nil || asked.Load() > 0 {
+		t.Errorf("without the option: %d requests, %v", asked.Load(), err)
+	}
+	found, err := findCredentials(true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if value, _ := found.GetWithContext(nil); value.AccessKeyID != "of-role" {
+		t.Errorf("the access key is %q", value.AccessKeyID)
+	}
+}

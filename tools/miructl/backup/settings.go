@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/internal/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// The settings that depend on a cluster's stores.
+const (
+	replicasSetting  = "placement.replicas"
+	isolationSetting = "placement.isolation"
+)
+
+// Outcome is what a restore did with a setting, user, role or quota.
+type Outcome string
+
+// The outcomes. In a dry run, Applied means that the restore would try.
+const (
+	Applied    Outcome = "applied"
+	NotApplied Outcome = "not applied"
+	Unknown    Outcome = "unknown"
+)
+
+// Change is a difference between a backup and a cluster, and what became of it.
+type Change struct {
+	What    string  `json:"what"`
+	Outcome Outcome `json:"outcome"`
+	Note    string  `json:"note,omitempty"`
+}
+
+// Settings is the attachment with a cluster's settings.
+type Settings struct {
+	// Dynamic holds those of miructl config.
+	Dynamic []Setting `json:"dynamic"`
+	// Fixed holds those that are chosen when a cluster is created.
+	Fixed adminview.Settled `json:"fixed"`
+}
+
+// Setting is a dynamic setting. A restore leaves out one that had its default, so that the
+// defaults of a newer release apply.
+type Setting struct {
+	Name    string `json:"name"`
+	Value   string `json:"value"`
+	Default string `json:"default"`
+}
+
+// SettingsOf combines the answers of a placement driver.
+func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusResponse) Settings {
+	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
+	for _, s := range config.Settings {
+		value := s.Value
+		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // unless it is set, a flag decides
+			value = fmt.Sprint(cluster.ReplicasWanted)
+		}
+		all.Dynamic = append(all.Dynamic, Setting{s.Name, value, s.DefaultValue})
+	}
+	return all
+}
+
+// SettingsTarget is a cluster that gets the settings of a backup.
+type SettingsTarget struct {
+	Settings Settings
+	Stores   []*pdpb.StoreStatus
+	// Risky reports whether a value needs an administrator's confirmation.
+	Risky func(name, value string) bool
+	// Set changes a setting.
+	Set func(ctx context.Context, name, value string) error
+}
+
+// Restore applies the settings that the target has left at their defaults and can satisfy. It
+// returns all differences.
+func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
+	current := map[string]Setting{}
+	for _, setting := range to.Settings.Dynamic {
+		current[setting.Name] = setting
+	}
+	left := slices.DeleteFunc(slices.Clone(s.Dynamic), func(setting Setting) bool {
+		own, known := current[setting.Name]
+		return setting.Value == setting.Default || known && setting.Value == own.Value
+	})
+	// A value may be valid only after another is set, so the rest is tried again after a success.
+	var changes []Change
+	for {
+		var failed []Change
+		var again []Setting
+		for _, setting := range left {
+			if change := to.apply(ctx, setting, current); change.Outcome == NotApplied {
+				failed, again = append(failed, change), append(again, setting)
+			} else {
+				changes = append(changes, change)
+			}
+		}
+		if len(again) == len(left) {
+			return slices.Concat(changes, failed, fixedChanges(s.Fixed, to.Settings.Fixed))
+		}
+		left = again
+	}
+}
+
+// apply sets one setting, and records it in current.
+func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[string]Setting) Change {
+	what := fmt.Sprintf("setting %s=%s", s.Name, s.Value)
+	if why := to.objection(s, current); why != "" {
+		return Change{what, NotApplied, why}
+	}
+	// An empty value would ask for the default. Only a list can be empty otherwise.
+	switch err := to.Set(ctx, s.Name, cmp.Or(s.Value, ",")); {
+	case pdclient.Refused(err):
+		return Change{what, NotApplied, status.Convert(err).Message()}
+	case err != nil:
+		return Change{what, Unknown, err.Error()}
+	}
+	current[s.Name] = s
+	return Change{What: what, Outcome: Applied}
+}
+
+// objection returns why a setting must not be applied, or "".
+func (to SettingsTarget) objection(s Setting, current map[string]Setting) string {
+	own, known := current[s.Name]
+	replicas, _ := strconv.Atoi(current[replicasSetting].Value)
+	switch {
+	case !known:
+		return "the cluster's release has no such setting"
+	case own.Value != own.Default:
+		return "the cluster has its own value, " + own.Value
+	case s.Name != replicasSetting && to.Risky(s.Name, s.Value):
+		return fmt.Sprintf("it needs your confirmation: miructl config set %s %s", s.Name, s.Value)
+	case s.Name == isolationSetting:
+		return to.lacksRoom(replicas, s.Value)
+	case s.Name != replicasSetting:
+		return ""
+	}
+	wanted, _ := strconv.Atoi(s.Value)
+	if wanted < replicas {
+		return fmt.Sprintf("the cluster keeps %d replicas, and a restore never lowers that", replicas)
+	}
+	return to.lacksRoom(wanted, current[isolationSetting].Value)
+}
+
+// lacksRoom returns why the stores cannot hold that many replicas of a shard, or "". With a label,
+// the replicas must differ in it.
+func (to SettingsTarget) lacksRoom(replicas int, label string) string {
+	stores, domains := 0, map[string]bool{}
+	for _, s := range to.Stores {
+		if state := s.Store.GetState(); state != metapb.StoreState_STORE_STATE_UP && state != metapb.StoreState_STORE_STATE_DISCONNECTED {
+			continue
+		}
+		stores++
+		labels := map[string]string{}
+		maps.Copy(labels, s.Store.Labels)
+		maps.Copy(labels, s.Store.GivenLabels)
+		if labels[label] != "" {
+			domains[labels[label]] = true
+		}
+	}
+	switch {
+	case stores < replicas:
+		return fmt.Sprintf("the cluster has %s for %s", plural.Of(stores, "store"), plural.Of(replicas, "replica"))
+	case label != "" && len(domains) < replicas:
+		return fmt.Sprintf("the stores have %s of the label %s for %s", plural.Of(len(domains), "value"), label, plural.Of(replicas, "replica"))
+	}
+	return ""
+}
+
+// fixedChanges reports the differences that only a new cluster can resolve.
+func fixedChanges(saved, own adminview.Settled) (changes []Change) {
+	compare := func(flag string, saved, own any) {
+		if saved != own {
+			changes = append(changes, Change{
+				fmt.Sprintf("setting --%s=%v", flag, saved), NotApplied, fmt.Sprintf("the cluster was created with %v, which cannot change", own),
+			})
+		}
+	}
+	compare("raft-log", saved.RaftLog, own.RaftLog)
+	compare("wal-sync", saved.WALSync, own.WALSync)
+	if saved.WALSync == own.WALSync {
+		compare("wal-sync-interval", fmt.Sprint(saved.WALSyncIntervalMS, "ms"), fmt.Sprint(own.WALSyncIntervalMS, "ms"))
+	}
+	compare("reads-lease", saved.ReadsLease, own.ReadsLease)
+	return changes
+}

@@ -1,0 +1,69 @@
+package backup
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// policies returns a cluster that the user me administers through a role and a certificate, and a
+// backup that would take that away in every possible way.
+func policies() (cluster, saved *pdpb.AccessPolicy, me Caller) {
+	cluster = &pdpb.AccessPolicy{
+		Enabled: true, Quota: &pdpb.Quota{Keys: 1},
+		Roles: []*pdpb.AccessRole{{Name: "ops", Grants: []*pdpb.Grant{{Admin: true}}}},
+		Users: []*pdpb.User{{Name: "me", Roles: []string{"ops"}, Certificates: []string{"laptop"}}, {Name: "ann"}},
+	}
+	saved = &pdpb.AccessPolicy{
+		Quota: &pdpb.Quota{Keys: 2},
+		Roles: []*pdpb.AccessRole{{Name: "ops"}, {Name: "shop"}},
+		Users: []*pdpb.User{
+			{Name: "me", Disabled: true},
+			{Name: "laptop"},
+			{Name: "ann", Roles: []string{"shop"}},
+			{Name: "bob", Tokens: []*pdpb.Secret{{Id: "ci", Hash: make([]byte, 32)}}},
+		},
+	}
+	return cluster, saved, Caller{"me", &x509.Certificate{Subject: pkix.Name{CommonName: "laptop"}}}
+}
+
+func TestUsersFollowThePolicyAndNeverLockOutTheCaller(t *testing.T) {
+	for existing, replaces := range map[Existing]bool{Skip: false, Overwrite: true} {
+		cluster, saved, me := policies()
+		changes, err := MergeUsers(cluster, saved, existing, me)
+		if err := errors.Join(err, access.Validate(cluster)); err != nil || len(changes) != 7 {
+			t.Fatalf("%s: %v, %v", existing, changes, err)
+		}
+		policy := access.Compile(cluster)
+		if id := policy.Certificate(me.Certificate); id.User != "me" || !policy.User("me").Administers() || policy.User("me").Record().Disabled || !cluster.Enabled {
+			t.Errorf("%s: the caller is %v in %v", existing, id, cluster)
+		}
+		if !proto.Equal(access.Find(cluster.Users, "bob"), saved.Users[3]) {
+			t.Errorf("%s: bob is not restored: %v", existing, cluster)
+		}
+		if proto.Equal(access.Find(cluster.Users, "ann"), saved.Users[2]) != replaces || (cluster.Quota.Keys == 2) != replaces {
+			t.Errorf("%s: %v", existing, cluster)
+		}
+	}
+	cluster, saved, me := policies()
+	if _, err := MergeUsers(cluster, saved, Fail, me); !errors.Is(err, ErrUserConflict) {
+		t.Errorf("fail: %v", err)
+	}
+}
+
+func TestAnOpenClusterStaysOpenAndIsReported(t *testing.T) {
+	saved, _, _ := policies()
+	cluster := &pdpb.AccessPolicy{}
+	changes, err := MergeUsers(cluster, saved, Fail, Caller{})
+	if err != nil || cluster.Enabled || len(cluster.Users) != 2 || !strings.Contains(fmt.Sprint(changes), "auth enable") {
+		t.Errorf("%v after %v, %v", cluster, changes, err)
+	}
+}

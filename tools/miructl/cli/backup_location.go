@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
+)
+
+// locationHelp ends the help of each backup command.
+const locationHelp = `
+
+A LOCATION is a directory or s3://BUCKET/PREFIX. Credentials for S3 come from
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the profile in ~/.aws.`
+
+var urlScheme = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`)
+
+func addS3Flags(cmd *cobra.Command) *s3.Options {
+	o := &s3.Options{}
+	cmd.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "`URL` of the S3 server (default $AWS_ENDPOINT_URL, else that of the AWS profile, else Amazon's)")
+	cmd.Flags().StringVar(&o.Region, "s3-region", "", "`region` of the bucket (default $AWS_REGION, else that of the AWS profile, else the server is asked)")
+	cmd.Flags().StringVar(&o.CA, "s3-ca", "", "PEM `file` of the CAs that sign the S3 server's certificate (default $AWS_CA_BUNDLE, else the system's)")
+	cmd.Flags().BoolVar(&o.InstanceRole, "s3-instance-role", false, "take the credentials for S3 from the role of this machine, container or pod")
+	return o
+}
+
+// locate returns the location that an argument names.
+func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
+	if s3.Names(name) {
+		o.Timeout = e.timeout
+		prefix, err := s3.Open(name, o)
+		if err != nil {
+			return nil, misuse{err}
+		}
+		return prefix, nil
+	}
+	if scheme := urlScheme.FindString(name); scheme != "" {
+		return nil, misuse{fmt.Errorf("a backup cannot be at %s: name a directory, or s3://BUCKET/PREFIX with --s3-endpoint", scheme)}
+	}
+	return backup.Directory(name), nil
+}
+
+// noPipe refuses "-", which elsewhere means standard input or output, unless it holds a backup.
+func noPipe(cmd *cobra.Command, locations []string) error {
+	if !slices.Contains(locations, "-") {
+		return nil
+	}
+	if _, err := backup.ReadManifest(cmd.Context(), backup.Directory("-")); !errors.Is(err, backup.ErrNoBackup) {
+		return nil
+	}
+	return errors.New("a backup is a directory and cannot pass through a pipe: name a directory, and pack it with tar")
+}
+
+// backupError gives the errors that scripts branch on their exit codes.
+func backupError(err error) error {
+	for _, no := range []error{backup.ErrDamaged, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
+		if errors.Is(err, no) {
+			return negative{err}
+		}
+	}
+	if errors.Is(err, s3.ErrUnreachable) {
+		return unreachable{err}
+	}
+	return err
+}
