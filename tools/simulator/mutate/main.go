@@ -1,7 +1,8 @@
 // Command mutate checks that the simulator catches planted bugs. It builds the simulator with
 // each patch of a directory, using an overlay, and expects a failure within -seeds. If the
 // description of a patch says "Found by TestName in ./package.", that test must fail instead.
-// "Found by the seeds with splits." runs the simulator with -splits.
+// "Found by the seeds with splits." runs the simulator with -splits, and
+// "Found by the seeds with transactions." with -transactions.
 // A patch marked "Found by miruchaos." runs in a real cluster with -chaos, and is only built
 // otherwise. The run fails if a patch does not apply, does not build or is not caught.
 package main

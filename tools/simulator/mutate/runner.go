@@ -54,8 +54,8 @@ type mutant struct {
 	rounds int
 	// test, if set, must find the bug instead of the simulator.
 	test *directed
-	// splits: only seeds with splits are run.
-	splits bool
+	// seedFlag, if set, limits the simulator to one kind of seeds.
+	seedFlag string
 	// real: only a real cluster shows it.
 	real       bool
 	chaosFlags string // with which miruchaos finds it
@@ -98,8 +98,8 @@ func (m *mutant) check() error {
 
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
 
-// withSplits marks a patch that no seed without splits can find.
-var withSplits = regexp.MustCompile(`(?m)^Found by the seeds with splits\.$`)
+// bySomeSeeds marks a patch that only one kind of seeds can find.
+var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions)\.$`)
 
 // apply patches copies of the files and returns their names.
 func (m *mutant) apply() ([]string, error) {
@@ -107,7 +107,10 @@ func (m *mutant) apply() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.test, m.splits = directedBy(patch), withSplits.Match(patch)
+	m.test = directedBy(patch)
+	if match := bySomeSeeds.FindSubmatch(patch); match != nil {
+		m.seedFlag = "-" + string(match[1])
+	}
 	if match := inRealCluster.FindSubmatch(patch); match != nil {
 		m.real, m.chaosFlags = m.test == nil, string(match[1])
 	}
@@ -177,7 +180,8 @@ var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
 // runSimulator runs the patched simulator and expects a seed to fail.
 func (m *mutant) runSimulator() error {
 	began := time.Now()
-	out, err := exec.Command(m.binary(), "-seeds", fmt.Sprint(m.seeds), fmt.Sprint("-splits=", m.splits)).CombinedOutput()
+	args := append(strings.Fields(m.seedFlag), "-seeds", fmt.Sprint(m.seeds))
+	out, err := exec.Command(m.binary(), args...).CombinedOutput()
 	find := found.FindSubmatch(out)
 	if err == nil || find == nil {
 		return fmt.Errorf("%s found nothing: %s", plural.Of(m.seeds, "seed"), out)

@@ -15,16 +15,18 @@ type Campaign struct {
 	Verbose, Trace bool
 	// Splits runs only seeds with splits: SplitSeeds is added to From.
 	Splits bool
-	Dir    string
-	Out    io.Writer
+	// Transactions runs only seeds with transactions over shards: TransactionSeeds is added to From.
+	Transactions bool
+	Dir          string
+	Out          io.Writer
 }
 
 // Bounds of a campaign's extra work.
 const (
 	// Every nth seed runs twice to check determinism.
 	repeatEvery = 25
-	// Every nth seed is followed by one with splits.
-	splitEvery = 4
+	// Every nth seed is followed by one with splits and one with transactions over shards.
+	extraEvery = 4
 	// Porcupine's time limit per key.
 	porcupineBudget = 20 * time.Millisecond
 )
@@ -56,21 +58,25 @@ func (c *Campaign) Run() error {
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %d transactions decided, %d resolved and %d adopted, %d cuts, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
-		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits, float64(sum.Length)/float64(second), sum.Undecided)
+		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
+		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
 
 func (c *Campaign) seeds() (all []uint64) {
 	from := c.From
-	if c.Splits {
+	switch {
+	case c.Splits:
 		from |= SplitSeeds
+	case c.Transactions:
+		from |= TransactionSeeds
 	}
 	for i := range c.Seeds {
 		all = append(all, from+i)
-		if from < SplitSeeds && (i+1)%splitEvery == 0 {
-			all = append(all, SplitSeeds+from+i)
+		if from < TransactionSeeds && (i+1)%extraEvery == 0 {
+			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
 		}
 	}
 	return all
@@ -104,6 +110,10 @@ func (r *Result) add(o *Result) {
 	}
 	r.Splits += o.Splits
 	r.VoidSplits += o.VoidSplits
+	r.Decided += o.Decided
+	r.Resolved += o.Resolved
+	r.Adopted += o.Adopted
+	r.Cuts += o.Cuts
 	r.Length += o.Length
 	r.Undecided += o.Undecided
 }

@@ -242,7 +242,7 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 			x.world.fail("store %v, shard %v: the record at sequence %d has version %x: %v", n.id, p.shard, p.sequence, r.Version, err)
 			return
 		}
-		e.value, e.expiry = string(r.Value), r.Expiry
+		e.value, e.expiry, e.version = string(r.Value), r.Expiry, r.Version
 	}
 	if was := h.at(p.sequence); was != nil {
 		if was.key != e.key || was.value != e.value || was.deleted != e.deleted {
@@ -254,7 +254,10 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 		x.world.fail("shard %v: store %v applies sequence %d, and the history ends at %d: what was applied is lost", p.shard, n.id, p.sequence, len(h.effects))
 		return
 	}
-	x.attribute(h, p, e, at.Time)
+	e.at = x.world.now
+	if !isBankKey(e.key) { // the bank checks these at the end
+		x.attribute(h, p, e, at.Time)
+	}
 	h.effects = append(h.effects, *e)
 	k := h.key(e.key)
 	k.changes = append(k.changes, p.sequence)

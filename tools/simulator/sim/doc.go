@@ -4,13 +4,15 @@
 // (shard/engine/mem), network, clocks, clients and etcd are simulated. A run forms the
 // shards, injects faults, ends them, and expects every shard to become available.
 // The Checker compares each batch and response with the log order as it happens.
-// Porcupine then checks the clients' history without the log.
+// Porcupine then checks the clients' history without the log. Runs with transactions over
+// shards have other clients, and routers: see bank (txn.go).
 //
 // Where to add
 //
 //	a random fault     a case in injector.inject (faults.go); end it in healAndCheck (run.go)
 //	a fault sequence   a func(*World), listed in World.scenario (scenarios.go)
 //	one around a split a func(*scene), listed in directedSplits (split_scene.go)
+//	one for a bank     a func(*bank), listed in bankScenarios (txn_scenarios.go)
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go

@@ -35,7 +35,7 @@ func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
 // watched says whether a run has consumers.
 func (w *World) watched() bool {
-	if w.shape.splits {
+	if w.shape.splits && !w.shape.bank {
 		return w.seed%2 == 0
 	}
 	return w.seed%4 == 1
@@ -223,7 +223,7 @@ func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
 	}
-	if w.releases.level >= level.Watch && !w.shape.splits && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
+	if w.releases.level >= level.Watch && !w.shape.splits && !w.shape.bank && !w.shape.early && !w.shape.moves && w.shape.replicas == 3 {
 		switch {
 		case w.quorumLoss() && w.odds(0.7):
 			p = scenario{name: "two recoveries", act: twoRecoveries}

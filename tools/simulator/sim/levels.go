@@ -42,7 +42,7 @@ func (r *releases) next() level.Level {
 func (r *releases) install(d *driver) {
 	d.view.SetDrivers([]cluster.Process{{Name: "driver", Start: d.number, Newest: r.next()}})
 	d.view.SetRaiseAfter(time.Duration(r.rng.IntN(600)) * time.Millisecond)
-	if d.pd.world.shape.splits {
+	if s := &d.pd.world.shape; s.splits || s.bank {
 		d.view.SetRaiseAfter(0)
 	}
 }

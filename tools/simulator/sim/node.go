@@ -95,6 +95,9 @@ func (n *node) start() {
 		return
 	}
 	n.stepper = n.store.StepDriver()
+	if b := n.world.bank; b != nil && b.unsynced {
+		n.store.SetTxnSync(false)
+	}
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
 	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
@@ -135,7 +138,7 @@ func (n *node) open() error {
 	}
 	n.local, n.files = local, files
 	feedRetain, feedBytes := w.feedLimits()
-	n.store, err = store.Open(store.Config{
+	config := store.Config{
 		Cluster: clusterID, Store: n.id, Boot: boot, Local: local, Engine: e, Network: sender{n},
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16),
@@ -146,7 +149,11 @@ func (n *node) open() error {
 		FeedRetain: feedRetain, FeedShardBytes: feedBytes,
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
 		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.quiesceAfter, Leases: w.shape.leases, Boottime: n.boottime,
-	})
+	}
+	if w.bank != nil {
+		w.bank.configure(&config)
+	}
+	n.store, err = store.Open(config)
 	return err
 }
 
@@ -220,8 +227,14 @@ func (n *node) tear() {
 // the store must not act for its shards.
 func (n *node) machineCrash() {
 	n.crash()
+	n.losePower(n.world.rng.IntN(n.engine.Unsynced() + 1))
+}
+
+// losePower is machineCrash with a given number of unsynced batches that survive.
+func (n *node) losePower(surviving int) {
+	n.crash()
 	n.notePowerLoss()
-	n.engine = n.engine.MachineCrash(n.world.rng.IntN(n.engine.Unsynced() + 1))
+	n.engine = n.engine.MachineCrash(surviving)
 	n.loseLog()
 	n.osBoot++
 }

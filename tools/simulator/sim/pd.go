@@ -47,7 +47,10 @@ func newPD(w *World) *pd {
 	p := &pd{world: w, shards: map[ident.PeerID]ident.ShardID{}}
 	for i, members := range w.shape.members {
 		s := &metapb.Shard{Id: uint64(i + 1), Version: 1}
-		if w.shape.splits {
+		switch {
+		case w.shape.bank:
+			s.Range = evenRange(i, w.shape.shards)
+		case w.shape.splits:
 			s.Range = wholeRange()
 		}
 		for _, m := range members {
@@ -178,6 +181,9 @@ func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Sh
 	case next.Generation > max(1, was.Generation):
 		w.recovered++
 		w.checker.recovered(id, next.Formation)
+		if w.bank != nil {
+			w.bank.excuse(id, next.Formation)
+		}
 	case next.Generation == was.Generation:
 		p.checkDroppedStores(id, was.Stores, next.Stores)
 	}

@@ -132,7 +132,7 @@ func (x *Checker) checkUnclaimed() {
 	}
 	for _, id := range x.world.shardIDs() {
 		for name, k := range x.history(id).keys {
-			if k.removes > open[k] {
+			if k.removes > open[k] && !isBankKey(name) {
 				x.world.fail("key %q of shard %v was deleted %d times without a request", name, id, k.removes-open[k])
 			}
 		}

@@ -37,6 +37,8 @@ type Result struct {
 	Both                       int  // in a sum: runs with moves and recoveries
 	Length                     Time // virtual
 	Undecided                  int  // keys for which porcupine ran out of time
+
+	TransactionCounts
 }
 
 // Run runs one seed. Runs must not overlap: they would share Raft's random source.
@@ -114,6 +116,9 @@ func (w *World) healAndCheck() {
 	for _, c := range w.clients {
 		c.pinnedStore, c.hotKey = 0, false
 	}
+	if w.bank != nil {
+		w.bank.heal()
+	}
 	w.clientsPaused, w.pd.settling = false, true
 	w.advance(healedDuration)
 	for _, c := range w.clients {
@@ -136,6 +141,10 @@ func (w *World) healAndCheck() {
 	}
 	for _, id := range w.shardIDs() {
 		w.mustWrite(id, availableTimeout)
+	}
+	if w.bank != nil {
+		w.bank.settle()
+		w.bank.checkCalls()
 	}
 	if !w.until(availableTimeout, func() bool { return w.behind() == "" }) {
 		w.fail("%s, %v after the last fault", w.behind(), availableTimeout)
@@ -230,13 +239,12 @@ func (w *World) result(scenario string) Result {
 	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
 	r.Splits, r.VoidSplits = w.splits.ended, w.splits.void
 	for _, o := range w.checker.operations {
-		switch o.outcome {
-		case answered:
-			r.Answered++
-		case refused:
-			r.Refused++
-		default:
-			r.Unknown++
+		r.count(o.outcome)
+	}
+	if w.bank != nil {
+		r.TransactionCounts = w.bank.counts
+		for _, c := range w.bank.calls {
+			r.count(c.outcome)
 		}
 	}
 	for _, id := range w.shardIDs() {
@@ -246,6 +254,17 @@ func (w *World) result(scenario string) Result {
 		r.Crashes += max(0, n.incarnation-1)
 	}
 	return r
+}
+
+func (r *Result) count(f outcome) {
+	switch f {
+	case answered:
+		r.Answered++
+	case refused:
+		r.Refused++
+	default:
+		r.Unknown++
+	}
 }
 
 // stop releases the resources of all stores.

@@ -21,6 +21,9 @@ type scenario struct {
 
 // scenario draws the scenario of a seed.
 func (w *World) scenario() scenario {
+	if p := bankScenarioOf(w.seed); p != nil {
+		return p.scenario()
+	}
 	if d := directedSplitOf(w.seed); d != nil {
 		return d.scenario(w)
 	}

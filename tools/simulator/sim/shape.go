@@ -49,6 +49,9 @@ type shape struct {
 	splits        bool
 	copyStepBytes int
 	copierDelay   Time
+
+	// bank replaces the clients by those of a bank.
+	bank bool
 }
 
 // tick is the nominal tick interval: elections take 100 to 200 ms.
@@ -98,6 +101,9 @@ func drawShape(w *World) shape {
 	s.faultDuration, s.keys = faultDuration, keyCount
 	if w.seed >= SplitSeeds {
 		s.drawSplits(w)
+	}
+	if p := bankScenarioOf(w.seed); p != nil {
+		s.drawBank(w, p)
 	}
 	return s
 }

@@ -39,6 +39,8 @@ type effect struct {
 	key, value string
 	deleted    bool
 	expiry     uint64     // of the record, 0 for none
+	version    uint64     // of the record
+	at         Time       // when a replica first applied it
 	operation  *operation // whose it is; nil for a delete not yet claimed
 	foreign    bool       // it only keeps the place of an effect on a key of another child
 	reaped     bool       // possibly removed by expiry, so it needs no operation

@@ -26,6 +26,7 @@ type World struct {
 	pd            *pd
 	checker       *Checker
 	membership    *membership
+	bank          *bank // nil in a run without transactions over shards
 
 	releases releases
 	splits   splits
@@ -55,6 +56,9 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	w.checker = newChecker(w)
 	w.membership = newMembership(w)
 	w.pd = newPD(w)
+	if w.shape.bank {
+		w.bank = newBank(w)
+	}
 	for id := 1; id <= w.shape.stores; id++ {
 		w.nodes = append(w.nodes, newNode(w, id, dir))
 		w.nodes[id-1].setClock(7 * int64(id))

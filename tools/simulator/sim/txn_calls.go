@@ -1,0 +1,256 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// bankCall is one call of a bank's client, with all its retries.
+//
+// The checker sees every call as a transaction: a plain write has one operation, and a scan reads
+// each key. Every value has the number of its call, and tells the branches apart.
+type bankCall struct {
+	number  int
+	kind    callKind
+	txn     *kvpb.TxnRequest
+	session *kvpb.Session // nil: a router's session covers its retries
+	options transact.Options
+	// expected are the values that its conditions demand, "" for an absent key.
+	expected map[*kvpb.Condition]string
+
+	began, ended Time
+	outcome      outcome
+	answer       *kvpb.TxnResponse
+
+	// unsynced are the responses to it that a power failure may take back. If one does, the call is
+	// excused, and checked like one whose outcome is unknown.
+	unsynced []unsyncedResponse
+	excused  bool
+}
+
+type callKind int
+
+const (
+	transaction callKind = iota
+	plainCall            // a get, put or delete
+	staleRead
+	keyScan // each key is read at its own moment
+	rangeDeletion
+	backupCut
+)
+
+// staleAge is what a stale read allows.
+const staleAge = 30 * millisecond
+
+func (c *bankCall) String() string {
+	text := fmt.Sprintf("call %d (%s", c.number, [...]string{"txn", "plain", "stale", "scan", "range deletion", "cut"}[c.kind])
+	for _, compare := range c.txn.Compare {
+		text += fmt.Sprintf(" %s==%q", compare.Key, c.expected[compare.Condition])
+	}
+	for _, op := range c.txn.ThenOps {
+		switch w := write.Of(op.GetWrite()); {
+		case op.GetGet() != nil:
+			text += fmt.Sprintf(" %s?", op.GetGet().Key)
+		default:
+			text += fmt.Sprintf(" %s=%q", w.Key, w.Value)
+		}
+	}
+	return fmt.Sprintf("%s, from %v to %v, %v)", text, c.began, c.ended, c.outcome)
+}
+
+func (c *bankCall) writes() bool { return c.kind == rangeDeletion || write.TxnWrites(c.txn) }
+
+func (c *bankCall) isTransfer() bool {
+	return c.writes() && len(c.txn.Compare) > 0 && isAccount(string(c.txn.Compare[0].Key))
+}
+
+// newCall numbers a call. The caller adds its operations.
+func (b *bank) newCall(kind callKind) *bankCall {
+	c := &bankCall{
+		number: len(b.calls) + 1, kind: kind, began: b.now,
+		txn: &kvpb.TxnRequest{NonAtomic: kind == plainCall}, expected: map[*kvpb.Condition]string{},
+	}
+	b.calls = append(b.calls, c)
+	return c
+}
+
+// drawCall draws the next call of a client.
+func (b *bank) drawCall() *bankCall {
+	switch x := b.rng.IntN(100); {
+	case x < 32:
+		return b.transfer(b.some(b.accounts, 2+b.rng.IntN(2)))
+	case x < 50:
+		return b.changeNotes(b.some(b.notes, 2+b.rng.IntN(2)))
+	case x < 62:
+		return b.reading(transaction, b.accounts)
+	case x < 68:
+		return b.readSome(b.some(b.keys(), 3+b.rng.IntN(2)))
+	case x < 78:
+		return b.reading(plainCall, b.some(b.keys(), 1))
+	case x < 81:
+		return b.reading(staleRead, b.some(b.accounts, 1))
+	case x < 93:
+		return b.plainWrite(pick(b.World, b.keys()...))
+	case x < 97:
+		return b.reading(keyScan, pick(b.World, b.accounts, b.notes))
+	}
+	return b.reading(rangeDeletion, b.notes)
+}
+
+// some draws different keys.
+func (b *bank) some(keys []string, count int) []string {
+	keys = slices.Clone(keys)
+	b.rng.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+	return keys[:count]
+}
+
+// reading makes a call that shows keys. A range deletion shows that they are absent.
+func (b *bank) reading(kind callKind, keys []string) *bankCall {
+	c := b.newCall(kind)
+	for _, key := range keys {
+		c.txn.ThenOps = append(c.txn.ThenOps, getOp(key))
+	}
+	return c
+}
+
+// readSome reads keys at one moment, perhaps only if the first is unchanged.
+func (b *bank) readSome(keys []string) *bankCall {
+	c := b.reading(transaction, keys[1:])
+	if b.odds(0.4) {
+		c.compare(b, keys[0])
+	}
+	return c
+}
+
+// transfer moves money between accounts if they are unchanged. It opens those that are absent, and
+// may close the first. Otherwise it reads them and may write a note.
+func (b *bank) transfer(accounts []string) *bankCall {
+	c := b.newCall(transaction)
+	moved := int64(0)
+	for i, key := range accounts {
+		was := c.compare(b, key)
+		switch {
+		case i == 0 && was != "" && b.odds(0.35):
+			moved = balance(was)
+			c.txn.ThenOps = append(c.txn.ThenOps, deleteOp(key))
+		case i < len(accounts)-1:
+			amount := 1 + b.rng.Int64N(1000)
+			moved += amount
+			c.txn.ThenOps = append(c.txn.ThenOps, b.putOp(key, accountValue(c.number, balance(was)-amount)))
+		default:
+			c.txn.ThenOps = append(c.txn.ThenOps, b.putOp(key, accountValue(c.number, balance(was)+moved)))
+		}
+	}
+	switch note := pick(b.World, b.notes...); b.rng.IntN(8) {
+	case 0:
+		c.txn.ElseOps = append(c.txn.ElseOps, b.putOp(note, fmt.Sprint("else", c.number)))
+	case 1: // it may roll the transfer back
+		c.txn.ThenOps = append(c.txn.ThenOps, c.guarded(b, b.putOp(note, fmt.Sprint("v", c.number))))
+	case 2:
+		c.compare(b, note)
+	}
+	return c
+}
+
+// changeNotes compares, reads, writes and deletes notes, with and without conditions.
+func (b *bank) changeNotes(notes []string) *bankCall {
+	c := b.newCall(transaction)
+	c.txn.NonAtomic = b.odds(0.5)
+	c.txn.ThenOps = append(c.txn.ThenOps, c.noteOp(b, notes[0]))
+	for _, key := range notes[1:] {
+		switch b.rng.IntN(4) {
+		case 0:
+			c.compare(b, key)
+		case 1:
+			c.txn.ThenOps = append(c.txn.ThenOps, getOp(key))
+		default:
+			c.txn.ThenOps = append(c.txn.ThenOps, c.noteOp(b, key))
+		}
+	}
+	return c
+}
+
+// plainWrite changes a note, or rewrites an account with the balance that it has.
+func (b *bank) plainWrite(key string) *bankCall {
+	c := b.newCall(plainCall)
+	if !isAccount(key) {
+		c.txn.ThenOps = []*kvpb.TxnOp{c.noteOp(b, key)}
+		return c
+	}
+	op := c.guarded(b, b.putOp(key, ""))
+	put := op.GetWrite().GetPut()
+	put.Value = []byte(accountValue(c.number, balance(c.expected[put.Condition])))
+	c.txn.ThenOps = []*kvpb.TxnOp{op}
+	return c
+}
+
+func (c *bankCall) noteOp(b *bank, key string) *kvpb.TxnOp {
+	if b.odds(0.2) {
+		return deleteOp(key)
+	}
+	op := b.putOp(key, fmt.Sprint("v", c.number))
+	if b.odds(0.5) {
+		op.GetWrite().GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(1 + b.rng.IntN(80))}}
+	}
+	if b.odds(0.3) {
+		return c.guarded(b, op)
+	}
+	return op
+}
+
+// compare adds the comparison that a key is unchanged, and returns the value that it demands. The
+// else branch reads the key, which shows whether the comparison had to fail.
+func (c *bankCall) compare(b *bank, key string) string {
+	condition := c.unchanged(b, key)
+	c.txn.Compare = append(c.txn.Compare, &kvpb.Compare{Key: []byte(key), Condition: condition})
+	c.txn.ElseOps = append(c.txn.ElseOps, getOp(key))
+	return c.expected[condition]
+}
+
+func (c *bankCall) guarded(b *bank, op *kvpb.TxnOp) *kvpb.TxnOp {
+	put := op.GetWrite().GetPut()
+	put.Condition, put.ReturnPrevious = c.unchanged(b, string(put.Key)), true
+	return op
+}
+
+// unchanged returns the condition of a client that has just read a key.
+func (c *bankCall) unchanged(b *bank, key string) *kvpb.Condition {
+	condition, e := &kvpb.Condition{}, b.newest(key)
+	switch {
+	case e.deleted:
+		condition.Is = &kvpb.Condition_Absent{Absent: true}
+	case b.odds(0.5):
+		condition.Is = &kvpb.Condition_Version{Version: e.version}
+	default:
+		condition.Is = &kvpb.Condition_Value{Value: []byte(e.value)}
+	}
+	c.expected[condition] = e.value
+	return condition
+}
+
+func getOp(key string) *kvpb.TxnOp {
+	return &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}
+}
+
+func (b *bank) putOp(key, value string) *kvpb.TxnOp {
+	put := &kvpb.PutRequest{Key: []byte(key), Value: []byte(value), ReturnPrevious: b.odds(0.5)}
+	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Put{Put: put}})
+}
+
+func deleteOp(key string) *kvpb.TxnOp {
+	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: []byte(key), ReturnPrevious: true}}})
+}
+
+// The prefixes of a bank's keys.
+const (
+	accountPrefix = "account/"
+	notePrefix    = "note/"
+)
+
+func isAccount(key string) bool { return strings.HasPrefix(key, accountPrefix) }
+func isBankKey(key string) bool { return isAccount(key) || strings.HasPrefix(key, notePrefix) }

@@ -1,0 +1,239 @@
+package sim
+
+import (
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// teller is a client of a bank. It has one call in flight. If it may, it repeats a slow call through
+// another router, while the first may still be working on it.
+type teller struct {
+	bank    *bank
+	session clientSession
+	idle    bool // the bank has closed
+}
+
+// next begins a call, and the one after it when it has ended.
+func (t *teller) next() {
+	b := t.bank
+	if t.idle = b.closed; t.idle {
+		return
+	}
+	t.do(b.drawCall(), func() { b.after(b.between(millisecond, b.pause), t.next) })
+}
+
+// do sends a call, most often in the teller's session.
+func (t *teller) do(c *bankCall, then func()) {
+	b := t.bank
+	switch {
+	case !c.writes(), c.kind == rangeDeletion:
+	case b.odds(0.7):
+		t.session.sequence++
+		c.session = &kvpb.Session{Client: t.session.client, Sequence: t.session.sequence, AnsweredBelow: t.session.sequence, FirstSentMs: b.clock()}
+	default: // as from Redis
+		c.options = transact.Options{NoVersions: true, Quiet: c.isTransfer() && b.odds(0.5)}
+	}
+	(&callRun{bank: b, call: c, then: then}).send()
+}
+
+// callRun is a call in flight.
+type callRun struct {
+	bank *bank
+	call *bankCall
+	then func()
+	sent int // times
+	open int // of these may take effect
+}
+
+func (a *callRun) send() {
+	b, c := a.bank, a.call
+	r := pick(b.World, b.routers...)
+	if !r.ready() {
+		a.retry()
+		return
+	}
+	a.sent++
+	a.open++
+	sent := a.sent
+	r.after(b.hop(), func() {
+		r.serve(c, func(response *kvpb.Response) {
+			response = proto.CloneOf(response)
+			if !b.odds(b.faults.loss) {
+				b.after(b.hop(), func() { a.receive(sent, response) })
+			}
+		})
+	})
+	b.after(pick(b.World, b.between(10*millisecond, 100*millisecond), 300*millisecond, 300*millisecond), func() {
+		if sent == a.sent {
+			a.retry()
+		}
+	})
+}
+
+// receive also takes the late answer of an earlier router.
+func (a *callRun) receive(sent int, response *kvpb.Response) {
+	c := a.call
+	if c.outcome != pending {
+		return
+	}
+	d := response.GetError()
+	if d == nil {
+		c.answer = c.asTxn(response)
+		a.end(answered)
+		return
+	}
+	if d.Kind == kvpb.Kind_KIND_REFUSED {
+		a.open--
+	}
+	if d.Kind == kvpb.Kind_KIND_FAULT || d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT {
+		a.bank.fail("%v: %v", c, d)
+	}
+	if sent == a.sent {
+		a.retry()
+	}
+}
+
+// retry sends the call again if that is safe and there is time.
+func (a *callRun) retry() {
+	b, c := a.bank, a.call
+	safe := a.open == 0 || c.session != nil || !c.writes() && c.kind != keyScan && c.kind != backupCut
+	switch {
+	case c.outcome != pending:
+	case safe && b.now-c.began < b.callTimeout() && !b.closed:
+		a.sent++ // cancels the timeout
+		b.after(b.between(millisecond, 20*millisecond), a.resend)
+	case a.open == 0:
+		a.end(refused)
+	default:
+		a.end(unknown)
+	}
+}
+
+func (a *callRun) resend() {
+	if a.call.outcome == pending {
+		a.send()
+	}
+}
+
+func (a *callRun) end(f outcome) {
+	b, c := a.bank, a.call
+	c.ended, c.outcome = b.now, f
+	b.mark('O', uint64(c.number), uint64(f))
+	b.tracef("%v ends: %v", c, c.answer)
+	if f == answered && !c.options.Quiet {
+		b.checkAnswer(c)
+	}
+	a.then()
+}
+
+// serve runs a call on the router.
+func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
+	switch c.kind {
+	case transaction:
+		r.transact(c, c.request(), respond)
+	case plainCall, staleRead:
+		step := r.stepFor(c.request())
+		step.Hash = partition.Of(write.TxnKey(c.txn))
+		r.launch(&flight{step: step, call: c, respond: respond})
+	case keyScan, rangeDeletion:
+		r.servePage(c, respond)
+	}
+}
+
+func (r *router) stepFor(request *kvpb.Request) *transact.Step {
+	return &transact.Step{Request: request, Deadline: r.now().Add(r.bank.callTimeout().duration())}
+}
+
+// request builds what the client sends. Some transactions travel as atomic batches.
+func (c *bankCall) request() *kvpb.Request {
+	txn := proto.CloneOf(c.txn)
+	r := &kvpb.Request{Session: proto.CloneOf(c.session), Call: &kvpb.Request_Txn{Txn: txn}}
+	reads := slices.ContainsFunc(txn.ThenOps, func(op *kvpb.TxnOp) bool { return op.GetGet() != nil })
+	switch first := txn.ThenOps[0]; {
+	case c.kind == staleRead:
+		first.GetGet().Stale = &kvpb.Stale{MaxAgeMs: uint32(staleAge / millisecond)}
+		r.Call = &kvpb.Request_Get{Get: first.GetGet()}
+	case c.kind == plainCall && reads:
+		r.Call = &kvpb.Request_Get{Get: first.GetGet()}
+	case c.kind == plainCall:
+		w := write.Of(first.GetWrite())
+		r.Call = w.Request().Call
+	case !reads && !txn.NonAtomic && len(txn.Compare) == 0 && c.number%2 == 0:
+		batch := &kvpb.BatchWriteRequest{Atomic: true}
+		for _, op := range txn.ThenOps {
+			batch.Writes = append(batch.Writes, op.GetWrite())
+		}
+		r.Call = &kvpb.Request_BatchWrite{BatchWrite: batch}
+	}
+	return r
+}
+
+// asTxn converts a response to that of the call's transaction.
+func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
+	txn := &kvpb.TxnResponse{Succeeded: true, Applied: true}
+	switch a := r.Answer.(type) {
+	case *kvpb.Response_Txn:
+		return a.Txn
+	case *kvpb.Response_Get:
+		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.Get}})
+	case *kvpb.Response_BatchWrite:
+		txn.Applied, txn.FailedOp = a.BatchWrite.Applied, math.MaxUint32
+		for _, each := range a.BatchWrite.Answers {
+			txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: each}})
+		}
+	default:
+		result := write.ResultOf(r)
+		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: result.BatchItem()}})
+	}
+	return txn
+}
+
+// servePage scans or deletes the call's keys in one shard, and drops the others from the call.
+func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
+	route, prefix := pick(r.bank.World, r.cache.Table().Routes()...), notePrefix
+	if isAccount(string(write.TxnKey(c.txn))) {
+		prefix = accountPrefix
+	}
+	step := r.stepFor(&kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Start: []byte(prefix), End: prefixEnd(prefix)}}})
+	if c.kind == rangeDeletion {
+		step.Request.Call = &kvpb.Request_DeletePage{DeletePage: &kvpb.DeletePageRequest{Start: []byte(prefix), End: prefixEnd(prefix), Limit: 2}}
+	}
+	step.Pin = parts.PinOf(route)
+	f := &flight{step: step, call: c}
+	f.moved = func(*kvpb.ErrorDetail) {
+		respond(kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the shard has split")))
+	}
+	f.respond = func(response *kvpb.Response) {
+		if response.GetError() != nil {
+			respond(response)
+			return
+		}
+		next := string(response.GetDeletePage().GetNext())
+		c.txn.ThenOps = slices.DeleteFunc(c.txn.ThenOps, func(op *kvpb.TxnOp) bool {
+			return !route.Range.Contains(partition.Of(op.GetGet().Key)) || next != "" && string(op.GetGet().Key) >= next
+		})
+		respond(c.answerFrom(response.GetScanPage().GetRecords()))
+	}
+	r.launch(f)
+}
+
+// answerFrom answers the call's gets from the records of a scan.
+func (c *bankCall) answerFrom(records []*kvpb.Record) *kvpb.Response {
+	txn := &kvpb.TxnResponse{Succeeded: true, Applied: true}
+	for _, op := range c.txn.ThenOps {
+		got := &kvpb.GetResponse{}
+		if i := slices.IndexFunc(records, func(r *kvpb.Record) bool { return string(r.Key) == string(op.GetGet().Key) }); i >= 0 {
+			got = &kvpb.GetResponse{Found: true, Value: records[i].Value, Version: records[i].Version}
+		}
+		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}})
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: txn}}
+}

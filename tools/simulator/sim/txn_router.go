@@ -1,0 +1,208 @@
+package sim
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/transact"
+)
+
+// router stands in for one process of a router. The real router/transact decides every step of a
+// transaction, and the real router/routes where it goes. Flights are simulated (txn_flight.go).
+type router struct {
+	bank        *bank
+	number      int
+	cache       routes.Cache
+	coordinator *transact.Coordinator
+	forgetter   transact.Forgetter
+	session     *session.Session
+
+	// Its wall clock is skew ms ahead, and its session adds correction to that.
+	skew, correction int64
+	dead             bool
+	frozenUntil      Time
+}
+
+// forgetEvery is the interval at which a router has finished transactions forgotten.
+const forgetEvery = 30 * millisecond
+
+// startRouter starts a process in place of the router with that number.
+func (b *bank) startRouter(number int) {
+	b.sessions++
+	r := &router{bank: b, number: number, session: session.New(b.sessions), skew: pick(b.World, b.routerSkews...)}
+	r.coordinator = transact.NewCoordinator(transact.Config{
+		Limit: b.limit.duration(), MaxPause: (20 * millisecond).duration(), ResolveAfter: lockWait.duration(), Unavailable: lockWait.duration(),
+		Random: b.rng.Uint64,
+	})
+	b.routers[number] = r
+	r.watchRoutes()
+}
+
+// after schedules an event of the process, which a frozen one runs late and a dead one never.
+func (r *router) after(d Time, do func()) {
+	r.bank.after(d, func() {
+		switch {
+		case r.dead:
+		case r.frozenUntil > r.bank.now:
+			r.after(r.frozenUntil-r.bank.now, do)
+		default:
+			do()
+		}
+	})
+}
+
+func (r *router) now() time.Time {
+	return r.bank.wallTime().Add(time.Duration(r.skew) * time.Millisecond)
+}
+
+// until converts a time of its clock into a delay.
+func (r *router) until(t time.Time) Time {
+	return Time((t.Sub(r.now()) + time.Microsecond - 1) / time.Microsecond)
+}
+
+// die kills the process. Its requests stay in flight.
+func (r *router) die() {
+	b := r.bank
+	if r.dead {
+		return
+	}
+	r.dead = true
+	b.mark('K', uint64(r.number))
+	b.tracef("router %d dies", r.number)
+	b.after(b.between(5*millisecond, 100*millisecond), func() { b.startRouter(r.number) })
+}
+
+func (r *router) freeze(d Time) {
+	r.bank.tracef("router %d freezes for %v", r.number, d)
+	r.frozenUntil = max(r.frozenUntil, r.bank.now+d)
+}
+
+// mayFail lets the process die or freeze between two steps.
+func (r *router) mayFail() {
+	switch b := r.bank; {
+	case b.odds(b.faults.death):
+		r.die()
+	case b.odds(b.faults.freeze):
+		r.freeze(b.between(20*millisecond, 400*millisecond))
+	}
+}
+
+// watchRoutes applies the driver's table now and then. A new driver may have none yet.
+func (r *router) watchRoutes() {
+	b := r.bank
+	if err := r.cache.Apply(proto.CloneOf(b.pd.newest().view.Routes(nil, b.wallTime()))); err != nil {
+		b.tracef("router %d: %v", r.number, err)
+	}
+	r.after(b.between(30*millisecond, 250*millisecond), r.watchRoutes)
+}
+
+func (r *router) ready() bool { return !r.dead && r.cache.Table() != nil }
+
+// stamp numbers a write in the router's session.
+func (r *router) stamp(write *session.Write) *kvpb.Session {
+	s := proto.CloneOf(write.Stamp())
+	s.FirstSentMs = uint64(r.now().UnixMilli() + r.correction)
+	return s
+}
+
+// transact runs a transaction or an atomic batch.
+func (r *router) transact(c *bankCall, request *kvpb.Request, respond func(*kvpb.Response)) {
+	call := transact.Call{Request: request, Deadline: r.now().Add(r.bank.callTimeout().duration()), Options: c.options}
+	run := &machineRun{router: r, call: c, respond: respond}
+	if request.Session == nil && c.writes() {
+		write := r.session.Begin()
+		request.Session, call.OwnSession, run.done = r.stamp(write), true, write.End
+	}
+	run.machine = r.coordinator.Begin(call)
+	run.advance()
+}
+
+// resolve ends the transaction that holds an old lock (X7).
+func (r *router) resolve(lock *kvpb.TxnLock) {
+	r.bank.counts.Resolved++
+	(&machineRun{router: r, machine: r.coordinator.Resolve(lock)}).advance()
+}
+
+// announced passes a store's list of abandoned transactions to a router, which may be dead (X9).
+func (b *bank) announced(list *kvpb.Response) {
+	r, list := pick(b.World, b.routers...), proto.CloneOf(list)
+	if r == nil {
+		return
+	}
+	r.after(b.hop(), func() {
+		if !r.ready() {
+			return
+		}
+		for _, item := range list.GetOpenTxns().GetTxns() {
+			b.counts.Adopted++
+			(&machineRun{router: r, machine: r.coordinator.Adopt(item)}).advance()
+		}
+	})
+}
+
+// forget queues a decision for the next TxnForget.
+func (r *router) forget(a *kvpb.TxnAttempt) {
+	if r.forgetter.Len() == 0 {
+		r.after(r.bank.between(0, forgetEvery), func() {
+			for _, s := range r.forgetter.Flush(r.now().Add(r.bank.limit.duration()), r.cache.Table()) {
+				r.launch(&flight{step: s, respond: func(*kvpb.Response) {}, moved: func(*kvpb.ErrorDetail) {}})
+			}
+		})
+	}
+	r.forgetter.Add(a)
+}
+
+// machineRun drives a state machine of router/transact until it is done.
+type machineRun struct {
+	router  *router
+	machine transact.Machine
+	call    *bankCall // nil if it resolves another's transaction
+	respond func(*kvpb.Response)
+	done    func() // optional
+	ended   bool
+}
+
+func (m *machineRun) advance() {
+	r := m.router
+	if m.ended || r.dead {
+		return
+	}
+	work := m.machine.Next(r.now(), r.cache.Table())
+	for _, s := range work.Steps {
+		m.send(s)
+	}
+	if work.Result != nil && !r.dead {
+		m.respond(work.Result.Response)
+	}
+	for _, lock := range work.Resolve {
+		r.resolve(lock)
+	}
+	if work.Forget != nil {
+		r.forget(work.Forget)
+	}
+	if !work.WakeAt.IsZero() {
+		r.after(r.until(work.WakeAt), m.advance)
+	}
+	m.ended = work.Done
+	if m.ended && m.done != nil {
+		m.done()
+	}
+}
+
+func (m *machineRun) send(s *transact.Step) {
+	m.router.launch(&flight{
+		step: s, call: m.call,
+		respond: func(response *kvpb.Response) {
+			m.machine.Answered(s, response)
+			m.advance()
+		},
+		moved: func(doubt *kvpb.ErrorDetail) {
+			m.machine.Moved(s, doubt)
+			m.advance()
+		},
+	})
+}

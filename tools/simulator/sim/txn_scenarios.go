@@ -1,0 +1,167 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// bankScenario is the scenario of a run with transactions over shards.
+type bankScenario struct {
+	name   string
+	splits bool
+	shape  func(w *World, s *shape) // sets what it needs, before the cluster is made; optional
+	act    func(b *bank)
+	chaos  bool // random faults follow
+}
+
+// bankScenarios take turns. Their number is odd, so that a campaign that takes every fourth seed
+// also meets all.
+func bankScenarios() []bankScenario {
+	power := bankScenario{name: "transactions with power failures", shape: anyPowerFailure, act: powerFailuresAfterSteps}
+	return []bankScenario{
+		{name: "transactions in chaos", act: (*bank).openWithFewFaults, chaos: true},
+		{name: "transactions with dying routers", act: dyingRouters},
+		{name: "transactions across splits", splits: true, act: transactionsAcrossSplits},
+		power,
+		{name: "transactions with skewed clocks", act: transactionsWithSkewedClocks},
+		{name: "transactions and splits with aimed faults", splits: true, act: func(b *bank) { b.openWithFewFaults(); splitWithAimedFaults(b.World) }},
+		{name: "transactions with faults after steps", act: faultsAfterSteps},
+	}
+}
+
+// bankScenarioOf returns nil for a seed without transactions over shards.
+func bankScenarioOf(seed uint64) *bankScenario {
+	if seed < TransactionSeeds || seed >= SplitSeeds {
+		return nil
+	}
+	all := bankScenarios()
+	return &all[(seed-TransactionSeeds)%uint64(len(all))]
+}
+
+func (p *bankScenario) scenario() scenario {
+	return scenario{name: p.name, chaos: p.chaos, act: func(w *World) {
+		w.pd.moving = w.shape.moves
+		p.act(w.bank)
+	}}
+}
+
+func (b *bank) openWithFewFaults() {
+	b.faults = routerFaults{death: 0.003, freeze: 0.003, loss: 0.005, late: 0.005}
+	b.open(2 + b.rng.IntN(3))
+}
+
+// openWithManyFaults draws each kind of fault by itself, so that some runs have only one.
+func (b *bank) openWithManyFaults() {
+	b.faults = routerFaults{
+		death: pick(b.World, 0, 0.01, 0.04), freeze: pick(b.World, 0, 0.01, 0.03), loss: pick(b.World, 0, 0.02, 0.06), late: pick(b.World, 0, 0.02, 0.06),
+	}
+	b.open(3 + b.rng.IntN(3))
+}
+
+// dyingRouters leaves the stores alone, so that many transactions get far.
+func dyingRouters(b *bank) {
+	b.openWithManyFaults()
+	b.advance(b.shape.faultDuration)
+}
+
+func transactionsAcrossSplits(b *bank) {
+	b.openWithManyFaults()
+	splitAtRandom(b.World)
+	b.advance(b.shape.faultDuration)
+}
+
+// transactionsWithSkewedClocks sets the stores' clocks apart as far as they may be, and the routers'
+// much further. Leaders change, and with them the time by which attempts end and records expire.
+func transactionsWithSkewedClocks(b *bank) {
+	b.routerSkews = []int64{-2000, -150, 0, 150, 2000, 40_000}
+	unevenClocks(b.World)
+	b.openWithManyFaults()
+	faults := &injector{world: b.World}
+	for range 3 {
+		b.advance(b.shape.faultDuration / 3)
+		if n := faults.someLeader(); b.odds(0.5) {
+			n.setClock(int64(b.between(0, 400)) - 200)
+		} else {
+			faults.stop(n)
+		}
+	}
+}
+
+// faultsAfterSteps aims faults at a store that has just answered a step.
+func faultsAfterSteps(b *bank) {
+	faults := &injector{world: b.World}
+	b.onStep = func(_ request.Kind, _ ident.ShardID, n *node) {
+		if b.odds(0.05) {
+			b.after(b.between(0, 5*millisecond), func() { faults.injectAt(n) })
+		}
+	}
+	b.openWithFewFaults()
+	b.advance(b.shape.faultDuration)
+	faults.stopped = true
+}
+
+// anyPowerFailure prefers the settings under which a power failure can lose writes.
+func anyPowerFailure(w *World, s *shape) {
+	s.quorumLoss = true
+	s.disk = s.disk && w.odds(0.5)
+	if s.sync == store.SyncAlways && w.odds(0.5) {
+		s.sync = store.SyncNever
+	}
+}
+
+// powerFailuresAfterSteps cuts the power of the store that has just answered a step, and of any
+// others. By then the next step may have reached another shard.
+func powerFailuresAfterSteps(b *bank) {
+	b.openWithFewFaults()
+	for range 1 + b.rng.IntN(2) {
+		b.advance(b.between(30*millisecond, 120*millisecond))
+		kind := pick(b.World, request.TxnPrepare, request.TxnDecide, request.TxnFinish)
+		n := b.awaitStep(kind)
+		if n == nil {
+			continue
+		}
+		b.advance(pick(b.World, 0, b.between(0, 10*millisecond), b.between(0, 40*millisecond)))
+		all := b.odds(0.7)
+		b.failPower(slices.DeleteFunc(slices.Clone(b.nodes), func(other *node) bool { return other != n && !all && b.odds(0.5) })...)
+		b.awaitLeaders()
+	}
+	b.advance(100 * millisecond)
+}
+
+// awaitStep returns the next store that answers a step of a kind or a TxnAbort, or nil.
+func (b *bank) awaitStep(kind request.Kind) (by *node) {
+	b.onStep = func(k request.Kind, _ ident.ShardID, n *node) {
+		if k == kind || k == request.TxnAbort {
+			by = n
+		}
+	}
+	b.until(200*millisecond, func() bool { return by != nil })
+	b.onStep = nil
+	return by
+}
+
+// failPower cuts the power of machines at once, and restarts them. Most of them lose all that they
+// have not synced.
+func (b *bank) failPower(nodes ...*node) {
+	for _, n := range nodes {
+		switch {
+		case b.shape.disk:
+			b.powerCut(n)
+		case b.odds(0.3):
+			n.machineCrash()
+		default:
+			n.losePower(0)
+		}
+		b.after(b.between(5*millisecond, 30*millisecond), n.start)
+	}
+}
+
+// awaitLeaders waits until every shard has a leader, if need be after a recovery.
+func (b *bank) awaitLeaders() {
+	b.poll(recoveryTimeout, func() bool {
+		return !slices.ContainsFunc(b.shardIDs(), func(id ident.ShardID) bool { return b.leader(id) == nil })
+	})
+}

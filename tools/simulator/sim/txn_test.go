@@ -1,0 +1,79 @@
+package sim
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// memoryDir returns a directory in which the stores' syncs take no real time.
+func memoryDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "miruvor-simulator-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
+	var sum Result
+	decided := map[string]int{}
+	for i := range uint64(3 * len(bankScenarios())) {
+		r := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)})
+		if r.Failure != "" {
+			t.Fatalf("seed %d (%s): %s", r.Seed, r.Scenario, r.Failure)
+		}
+		decided[bankScenarioOf(r.Seed).name] += r.Decided
+		sum.add(&r)
+	}
+	for name, count := range decided {
+		if count == 0 {
+			t.Errorf("%q decides no transaction", name)
+		}
+	}
+	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Splits == 0 || sum.Recovered == 0 {
+		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
+	}
+}
+
+func TestTwoRunsOfASeedWithTransactionsAreTheSame(t *testing.T) {
+	for i := range uint64(len(bankScenarios())) {
+		first := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)})
+		if second := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)}); first != second {
+			t.Errorf("%+v and %+v", first, second)
+		}
+	}
+}
+
+func TestOrdinaryCampaignsRunEveryScenarioWithTransactions(t *testing.T) {
+	missing := map[string]bool{}
+	for _, p := range bankScenarios() {
+		missing[p.name] = true
+	}
+	for _, seed := range (&Campaign{From: 1, Seeds: 200}).seeds() {
+		if p := bankScenarioOf(seed); p != nil {
+			delete(missing, p.name)
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("200 seeds do not run %v", missing)
+	}
+}
+
+// This is why txn.sync is on by default, and shows that the scenario can find its absence.
+func TestWithoutTxnSyncAPowerFailureChangesTheSum(t *testing.T) {
+	for seed := uint64(TransactionSeeds); seed < TransactionSeeds+1000; seed++ {
+		if !strings.Contains(bankScenarioOf(seed).name, "power failures") {
+			continue
+		}
+		w := newWorld(seed, memoryDir(t), nil)
+		w.bank.unsynced = true
+		w.runPhases(w.scenario())
+		w.stop()
+		if strings.Contains(w.failure, "wrong sum") {
+			return
+		}
+	}
+	t.Error("no power failure has left half of a transfer")
+}
