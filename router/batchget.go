@@ -20,6 +20,9 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
 			"the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
 	}
+	if r.OneMoment && r.Stale != nil {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
+	}
 	for _, key := range r.Keys {
 		if d := request.CheckKey(key); d != nil {
 			return nil, kvpb.Error(d)
@@ -27,6 +30,9 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 	}
 	if d := cmp.Or(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), chargeCall(ctx, "batch_get", len(r.Keys), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
+	}
+	if r.OneMoment {
+		return s.getAtOneMoment(ctx, r)
 	}
 	rest, enough := context.WithCancel(ctx)
 	defer enough()

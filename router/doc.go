@@ -23,6 +23,7 @@
 //	unary calls and their deadlines; Stream       kv.go; stream.go
 //	the default timeout; the longest              config.go and its flag; dispatch/dispatcher.go
 //	BatchGet; DeleteRange                         batchget.go; deleterange.go
+//	transactions over shards; reads of one moment package transact, dispatch/txn.go; txn.go
 //	the bytes of a batch's response               dispatch/batchwrite.go
 //	Scan; its page sizes; page tokens             scan.go; merge.go, kvnode/store/pages.go; token.go
 //	how these calls go on across a split          package parts; token_split.go

@@ -110,7 +110,6 @@ func (s *server) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kv
 	return response.GetBatchWrite(), err
 }
 
-// Txn is a single flight, because all its keys have one hash (T2).
 func (s *server) Txn(ctx context.Context, r *kvpb.TxnRequest) (*kvpb.TxnResponse, error) {
 	response, err := s.do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}})
 	return response.GetTxn(), err
@@ -121,6 +120,11 @@ func (s *server) do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error
 	if d := cmp.Or(request.Check(r), s.checkServing(), charge(ctx, r)); d != nil {
 		return nil, kvpb.Error(d)
 	}
+	return s.await(ctx, r)
+}
+
+// await is do for a request that has been checked and charged.
+func (s *server) await(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	s.dispatcher.Start(ctx, r, s.deadline(ctx), func(response *kvpb.Response) { responses <- response })
 	select {

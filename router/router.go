@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/console"
@@ -38,6 +39,7 @@ import (
 //  1. The router reports that it is not ready, and serves for LeaveDelay while clients move away.
 //  2. It refuses new requests with SHUTTING_DOWN, which is safe to retry on another router.
 //  3. The listeners drain. Requests in flight, and their retries, have StopTimeout to finish.
+//     Transactions release their locks within the same time.
 //  4. Only then are the dispatcher and the connections to stores closed.
 type Router struct {
 	config    Config
@@ -172,6 +174,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		Credentials:   creds,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
+		Notice:        func(list *kvpb.Response) { r.server.dispatcher.Adopt(list) },
 		Log:           r.config.Log,
 	})
 	return err
@@ -250,6 +253,7 @@ func (r *Router) stop() {
 		drained.Go(func() { f.Drain(ctx) })
 	}
 	drained.Wait()
+	r.server.dispatcher.Drain(ctx)
 	cancelAbort()
 	r.server.dispatcher.Close()
 	r.pool.Close()

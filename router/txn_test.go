@@ -31,14 +31,12 @@ func openForTxn(t *testing.T) (*fixture, *client.Client) {
 
 func TestInvalidTransactionsAreRefusedByTheRouter(t *testing.T) {
 	_, kv := openForTxn(t)
-	get, other := []client.Op{client.GetOp(taggedA)}, []byte("{u}a")
+	get := []client.Op{client.GetOp(taggedA)}
 	for _, c := range []struct {
 		txn  client.Txn
 		want string
 	}{
 		{client.Txn{}, "is empty"},
-		{client.Txn{Then: get, Else: []client.Op{client.DeleteOp(other)}}, "CROSS_SHARD"}, // T2: although there is one shard
-		{client.Txn{Then: get, If: []client.Comparison{client.Compare(other, client.IfAbsent())}}, "CROSS_SHARD"},
 		{client.Txn{If: []client.Comparison{client.Compare(taggedA, client.KeepTTL())}}, "compare[0] of the transaction: the condition is empty"},
 		{client.Txn{If: []client.Comparison{{}}}, "compare[0]"},
 		{client.Txn{Else: []client.Op{{}}}, "else[0]"},
@@ -123,7 +121,6 @@ func TestTransactWritesNothingAfterAFailure(t *testing.T) {
 	for name, fail := range map[string]func(*client.Tx, func()){
 		"an ignored error": func(tx *client.Tx, _ func()) { _, _, _ = tx.Get(nil) },
 		"a condition":      func(tx *client.Tx, _ func()) { tx.Put(taggedB, nil, client.IfPresent()) },
-		"another tag":      func(tx *client.Tx, _ func()) { tx.Delete([]byte("b")) },
 		"cancellation":     func(_ *client.Tx, cancel func()) { cancel() },
 	} {
 		ctx, cancel := context.WithCancel(t.Context())

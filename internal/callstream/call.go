@@ -31,6 +31,8 @@ type Call struct {
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
+	// Urgent passes the bounds on calls in flight and on the queue's delay. The caller bounds such calls.
+	Urgent bool
 
 	// Set before Settled.
 	Fate     Fate

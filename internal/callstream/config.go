@@ -58,6 +58,9 @@ type Config struct {
 	MaxBackoff time.Duration
 	// Sent, if not nil, receives the number of calls in each message.
 	Sent func(calls int)
+	// Notice, if not nil, receives the responses that answer no call, except the announcement of a
+	// stop. It must not block.
+	Notice func(*kvpb.Response)
 	// Log receives the cause of each outage once.
 	Log *slog.Logger
 }

@@ -112,8 +112,20 @@ func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error)
 		received = true
 		s.received.Store(true)
 		calls = s.match(message, calls[:0])
+		s.passNotices(message) // before the owners, who may change their responses
 		notifyOwners(calls)
 		clear(calls)
+	}
+}
+
+func (s *Stream) passNotices(message *kvpb.Responses) {
+	if s.config.Notice == nil {
+		return
+	}
+	for _, response := range message.Responses {
+		if response.Id == 0 && !isGoAway(response) {
+			s.config.Notice(response)
+		}
 	}
 }
 

@@ -108,6 +108,9 @@ func (s *Stream) admit(c *Call) error {
 	if s.refusal != nil {
 		return s.refusal
 	}
+	if c.Urgent {
+		return nil
+	}
 	if len(s.pending) >= s.config.MaxInflight {
 		return ErrBusy
 	}

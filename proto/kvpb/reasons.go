@@ -81,7 +81,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_BUSY, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusTooManyRequests, "TRYAGAIN", RouterRetries,
-		"A queue of the router or store is full, RocksDB stalls writes, a disk is almost full, or a quota of requests or bytes per second is used up.",
+		"A queue of the router or store is full, RocksDB stalls writes, a disk is almost full, transactions kept a key locked, or a quota of requests or bytes per second is used up.",
 		"Retry after the detail's `retry_after_ms`: a router returns its own refusals at once. If it persists, reduce the load or add stores.",
 	},
 	{
@@ -96,8 +96,8 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CROSS_SHARD, Kind_KIND_REFUSED, codes.InvalidArgument, http.StatusBadRequest, "CROSSSLOT", NoRetry,
-		"The keys of an atomic batch lie in several shards, or those of a transaction have different tags; nothing was written.",
-		"Give the keys one {tag}: keys with the same tag share a shard.",
+		"The feature level is below 6, and the keys of an atomic batch lie in several shards, or those of a transaction have different tags; nothing was written.",
+		"Give the keys one {tag}, or finish the upgrade: see `miructl cluster level`.",
 	},
 	{
 		Reason_REASON_WRONG_CLUSTER, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusMisdirectedRequest, "ERR", NoRetry,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Config tunes a Pool. The zero value selects the defaults.
@@ -33,6 +34,8 @@ type Config struct {
 	Cluster func() ident.ClusterID
 	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
+	// Notice, if not nil, receives the responses that answer no request. It must not block.
+	Notice func(*kvpb.Response)
 	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
 }
@@ -64,7 +67,7 @@ func (c Config) validate() error {
 
 // streamConfig returns what direct and relayed streams have in common.
 func (c Config) streamConfig() callstream.Config {
-	return callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent}
+	return callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent, Notice: c.Notice}
 }
 
 // Pool sends calls to stores. It is safe for concurrent use.

@@ -98,8 +98,7 @@ func (c *Client) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
 }
 
 // Atomically applies all ops or none. If a condition or an increment fails, applied is false
-// and the outcomes say why. All keys must be in one shard: give them the same {tag}. Keys that
-// merely share a shard fail with CROSS_SHARD once a split separates them.
+// and the outcomes say why. The keys may lie in any shards, as those of a [Txn].
 func (c *Client) Atomically(ctx context.Context, ops ...Op) (outcomes []Outcome, applied bool, err error) {
 	return c.batch(ctx, ops, true)
 }

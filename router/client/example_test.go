@@ -129,7 +129,7 @@ func ExampleClient_Atomically() {
 	}
 	defer kv.Close()
 
-	// Keys with one {tag} share a shard.
+	// Any keys will do. With one {tag} they share a shard, which is cheaper.
 	_, applied, err := kv.Atomically(ctx,
 		client.PutOp([]byte("{ann}name"), []byte("Ann")),
 		client.PutOp([]byte("{ann}token"), []byte("secret"), client.TTL(time.Hour), client.IfAbsent()),

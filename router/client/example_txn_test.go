@@ -20,7 +20,7 @@ func ExampleClient_Txn() {
 	}
 	defer kv.Close()
 
-	owner, runs := []byte("{job}/owner"), []byte("{job}/runs")
+	owner, runs := []byte("job/owner"), []byte("job/runs")
 	for _, name := range []string{"ann", "bob"} {
 		result, err := kv.Txn(ctx, client.Txn{
 			If:   []client.Comparison{client.Compare(owner, client.IfAbsent())},

@@ -27,7 +27,8 @@ type Record struct {
 type Write struct {
 	// Applied is false if a condition did not hold; then nothing changed.
 	Applied bool
-	// Version is the version that a Put created.
+	// Version is the version that a Put created. It can be 0 in the result of a transaction over
+	// several shards, if the write's shard did not confirm it in time or the call was retried.
 	Version uint64
 	// Existed says whether a Delete or an Expire found the key.
 	Existed bool
@@ -56,6 +57,7 @@ type ReadOption func(*readOptions)
 type readOptions struct {
 	stale     *kvpb.Stale
 	omitValue bool
+	oneMoment bool
 }
 
 // Stale lets any replica serve the read from data at most maxAge old, subject to clock skew
@@ -68,6 +70,11 @@ func Stale(maxAge time.Duration) ReadOption {
 
 // OmitValue reads only a key's existence, version and expiry.
 func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true } }
+
+// OneMoment makes [Client.BatchGet] read all keys at the same moment, so that it never sees a part
+// of a transaction. It is then a [Txn] of gets: it has that call's limits, cannot be stale, and
+// fails as a whole.
+func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
 func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (record Record, found bool, err error) {
@@ -89,8 +96,15 @@ func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (re
 const batchWidth = 256
 
 // BatchGet returns one answer per key, in order. Each read is linearizable, but together they
-// are not a snapshot.
+// are a snapshot only with [OneMoment].
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
+	var o readOptions
+	for _, option := range options {
+		option(&o)
+	}
+	if o.oneMoment && len(keys) > 0 {
+		return c.getAtOneMoment(ctx, keys, options)
+	}
 	answers := make([]Answer, len(keys))
 	var group errgroup.Group
 	group.SetLimit(batchWidth)
@@ -102,6 +116,24 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 		})
 	}
 	_ = group.Wait()
+	return answers
+}
+
+func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []ReadOption) []Answer {
+	gets := make([]Op, len(keys))
+	for i, key := range keys {
+		gets[i] = GetOp(key, options...)
+	}
+	result, err := c.Txn(ctx, Txn{Then: gets})
+	answers := make([]Answer, len(keys))
+	for i := range answers {
+		if err != nil {
+			answers[i].Err = err
+			continue
+		}
+		got := result.Outcomes[i]
+		answers[i] = Answer{Record: got.Record, Found: got.Found, Err: got.Err}
+	}
 	return answers
 }
 

@@ -9,8 +9,8 @@ import (
 )
 
 // Transact runs fn and commits its writes atomically if no key that it read has changed. After a
-// conflict it runs fn again, until the deadline, so fn should have no other effects. All keys must
-// be equal or have the same {tag}.
+// conflict it runs fn again, until the deadline, so fn should have no other effects. The keys may
+// lie in any shards, as those of a [Txn].
 //
 // A run that will conflict may see keys of different moments. An error of fn is therefore returned
 // only once its reads are found unchanged. Nothing is written then.

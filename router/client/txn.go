@@ -10,7 +10,10 @@ import (
 )
 
 // Txn runs Then if all comparisons hold, and Else otherwise. Each operation sees the effects of
-// those before it. All keys must be equal or have the same {tag}.
+// those before it.
+//
+// The keys may lie in any shards. Keys with the same {tag} share one, which makes a transaction
+// several times cheaper. Below feature level 6, different tags fail with CROSS_SHARD.
 type Txn struct {
 	If         []Comparison
 	Then, Else []Op

@@ -90,7 +90,7 @@ func (a *admission) release(bytes int) {
 
 // beginWait admits a request to its first backoff. A shard can stay unavailable until the
 // deadline, so waiting requests get at most 7/8 of the slots of the router and of their
-// queue. A write with an unknown outcome (must) is always admitted.
+// queue. A write with an unknown outcome and a step that releases locks (must) are always admitted.
 func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
 	if join(&a.waiting, must) {
 		if queue := a.queueOf(ctx); queue == nil || join(queue, must) {

@@ -29,8 +29,7 @@ type batchWrite struct {
 	batch *parts.Batch
 }
 
-// startBatch sends each shard its part of a batch, as one command. An atomic one
-// must have a single part.
+// startBatch sends each shard its part of a batch, as one command. It is not atomic.
 func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if denied := guard.From(ctx).Authorize(request.Name(req), req); denied != nil { // before any part starts
 		respond(kvpb.ErrorResponse(denied))
@@ -41,9 +40,6 @@ func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline
 		return
 	}
 	batch := parts.NewBatch(req.GetBatchWrite(), MaxResponseBytes)
-	if req.GetBatchWrite().Atomic && batch.HasSeveralHashes() {
-		d.metrics.multiHashBatches.Inc()
-	}
 	w := &batchWrite{dispatcher: d, ctx: ctx, session: req.Session, deadline: deadline, respond: respond, batch: batch}
 	if req.Session.GetClient() == 0 {
 		w.routerWrite = d.BeginWrite()

@@ -49,8 +49,26 @@ func TestABatchIsOneCommandPerShard(t *testing.T) {
 	}
 }
 
-func TestAnAtomicBatchNeedsOneShard(t *testing.T) {
+func TestAnAtomicBatchOverShardsIsAppliedWholeOrNotAtAll(t *testing.T) {
 	h := open(t, 4)
+	batch := manyPuts("k%d", true)
+	batch.Writes[5].GetPut().Condition = &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
+	for _, want := range []bool{true, false} {
+		got, err := h.kv.BatchWrite(within(t, 10*time.Second), batch)
+		if err != nil || got.Applied != want || (got.Answers[5].GetPut().GetPrevious() == nil) != want {
+			t.Fatal(got, err)
+		}
+	}
+	for _, w := range batch.Writes {
+		if n := h.Applied(string(w.GetPut().Key)); n != 1 {
+			t.Errorf("%s was written %d times", w.GetPut().Key, n)
+		}
+	}
+}
+
+func TestBelowLevel6AnAtomicBatchNeedsOneShard(t *testing.T) {
+	h := open(t, 4)
+	h.WithoutTransactions()
 	ctx := within(t, 10*time.Second)
 	apart := &kvpb.BatchWriteRequest{Atomic: true, Writes: []*kvpb.Write{putOf("a", "1"), putOf("b", "1"), putOf("c", "1"), putOf("d", "1"), putOf("e", "1")}}
 	if _, err := h.kv.BatchWrite(ctx, apart); reasonOf(t, err) != kvpb.Reason_REASON_CROSS_SHARD || h.Applied("a")+h.Applied("b") != 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -51,6 +52,9 @@ type Dispatcher struct {
 	pool    *backend.Pool
 	session *session.Session // of writes whose clients have none
 
+	coordinator *transact.Coordinator
+	background  background
+
 	admission   admission
 	largeValues largeValueLimiter
 	largeWrites *budget.Window
@@ -64,9 +68,10 @@ type Dispatcher struct {
 // New returns a Dispatcher and registers its metrics.
 func New(c Config) *Dispatcher {
 	d := &Dispatcher{
-		cache:   c.Routes,
-		pool:    c.Stores,
-		session: session.New(rand.Uint64()),
+		cache:       c.Routes,
+		pool:        c.Stores,
+		session:     session.New(rand.Uint64()),
+		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
 		admission: admission{
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},
@@ -86,11 +91,14 @@ func New(c Config) *Dispatcher {
 // Start sends a request that passed request.Check to the shards of its keys. ctx must carry a
 // guard.Caller. respond is called exactly once, possibly before Start returns, and must not block.
 func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	if req.GetBatchWrite() != nil {
+	switch batch := req.GetBatchWrite(); {
+	case batch.GetAtomic(), req.GetTxn() != nil:
+		d.startAtomic(ctx, req, deadline, respond)
+	case batch != nil:
 		d.startBatch(ctx, req, deadline, respond)
-		return
+	default:
+		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
 	}
-	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
 }
 
 // Routes returns the current route table, or NOT_READY before the first.
@@ -121,8 +129,8 @@ func (d *Dispatcher) Close() { d.closed.Store(true) }
 // only this long.
 const maxRetryTime = 10 * time.Minute
 
-// launch admits a flight and starts its first attempt. It is the only way to a store, so it checks
-// the rights for every request.
+// launch admits a flight and starts its first attempt. It is the only way for a client's request to a
+// store, so it checks the rights.
 func (d *Dispatcher) launch(f *flight) {
 	f.name = request.Name(f.req)
 	if f.name == "" {
@@ -182,6 +190,9 @@ func (d *Dispatcher) release(f *flight) {
 // record releases the admission slot of a finished flight and updates the metrics.
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	d.release(f)
+	if f.step != nil {
+		return // its transaction is recorded as a whole
+	}
 	if f.feed {
 		d.metrics.recordFeed(f, r)
 		return

@@ -17,6 +17,9 @@
 // A batch of writes becomes one flight for each shard. Scans and range deletions start a flight for
 // each page, with StartPinned.
 //
+// An atomic batch, or a Txn of several hashes, passes step 2 once. A machine of package transact then
+// says which requests to send, and each of them is a flight from step 3 on (txn.go).
+//
 // When a shard splits, a flight that is routed by its key goes on at a child. A pinned one ends, and
 // its caller divides the part again (package parts).
 //
@@ -33,6 +36,8 @@
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	retries after a split; parts that move         split.go; pinned.go
+//	transactions; their steps; their metrics       txn.go; txn_run.go; txn_metrics.go
+//	resolving locks; forgetting commits            txn_background.go
 //	pages of changes, for watches                  feed.go
 //	a request metric; the slow log                 metrics.go; slow.go
 //	what miructl top learns of a request           load.go

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -48,6 +49,10 @@ type flight struct {
 	// respond is called exactly once and must not block. move passes nil.
 	respond func(*kvpb.Response)
 
+	// At most one of these is set: the flight is a whole transaction, or one of its steps.
+	txn  *transaction
+	step *transact.Step
+
 	// Set by launch.
 	name     string // of the request's kind
 	caller   *guard.Caller
@@ -70,6 +75,7 @@ type flight struct {
 	followedHint   bool          // the last attempt went to hintedStore
 	faults         uint8         // attempts answered with FAULT
 	shortBackoffs  uint8         // those of backoffs that awaited a shard's first leader
+	urgent         bool          // it releases locks, so it passes the limits that their waiters may fill (X8)
 	// lastErr is why the last attempt failed, nil before the first.
 	lastErr *kvpb.ErrorDetail
 	// routerWrite is the write in the router's session, if the client has none.
@@ -112,6 +118,10 @@ func (f *flight) attempt() {
 		f.attemptFeed(table)
 		return
 	}
+	if f.txn != nil {
+		f.txn.begin()
+		return
+	}
 	route := f.find(table)
 	if route == nil {
 		f.move()
@@ -127,10 +137,13 @@ func (f *flight) attempt() {
 
 // find returns nil if other routes have replaced the shard to which the flight is pinned.
 func (f *flight) find(table *routes.Table) *routes.Route {
-	if f.pin == nil {
-		return table.Find(request.Key(f.req))
+	switch {
+	case f.pin != nil:
+		return f.pin.Route(table)
+	case f.step != nil:
+		return table.FindHash(f.step.Hash)
 	}
-	return f.pin.Route(table)
+	return table.Find(request.Key(f.req))
 }
 
 // chooseStore picks the leader first. After failures it rotates through the replicas and
@@ -162,6 +175,7 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.Session = f.session()
 	c.Request.LongestValue = f.valueLimit()
 	c.Deadline, c.Owner = f.deadline, f
+	c.Urgent = f.urgent
 	if err := f.dispatcher.pool.Send(f.store, table.Addr(f.store), c); err != nil {
 		f.handleUnsent(err)
 	}
@@ -222,6 +236,10 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 	d.Successors = nil // they are for routers: a client has no use for replica IDs
 	if d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0 {
 		f.followSplit(d, successors)
+		return
+	}
+	if d.Reason == kvpb.Reason_REASON_BUSY && f.handleBusy(d) {
+		f.fail(d)
 		return
 	}
 	if d.Reason == kvpb.Reason_REASON_TOO_STALE && (f.attempts == 1 || f.followedHint) {
@@ -327,7 +345,7 @@ func (f *flight) handleLost(cause error) {
 // retryLater retries after a backoff, which ends at the deadline at the latest.
 func (f *flight) retryLater(why *kvpb.ErrorDetail, v verdict, atLeast time.Duration) {
 	if f.backoffs == 0 {
-		if d := f.dispatcher.admission.beginWait(f.ctx, f.ambiguousErr != nil); d != nil {
+		if d := f.dispatcher.admission.beginWait(f.ctx, f.ambiguousErr != nil || f.urgent); d != nil {
 			f.fail(d)
 			return
 		}

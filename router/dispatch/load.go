@@ -15,6 +15,9 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	if f.route != nil {
 		q.Shard = f.route.Shard
 	}
+	if f.txn != nil && f.txn.result.Shards > 1 {
+		q.Routes = f.dispatcher.cache.Table()
+	}
 	f.dispatcher.recorder.Add(pick, f.caller, q)
 }
 

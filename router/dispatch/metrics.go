@@ -20,6 +20,7 @@ type metrics struct {
 	calls    map[string]callMetrics
 
 	multiHashBatches prometheus.Counter
+	txns             *txnMetrics
 }
 
 type callMetrics struct {
@@ -40,9 +41,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 		multiHashBatches: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "miruvor_router_multi_hash_atomic_batches_total",
-			Help: "Atomic batches and MSETNX whose keys have several hashes. They fail once a split separates the keys.",
+			Help: "Atomic batches and MSETNX whose keys have several hashes. Below feature level 6 they fail once a split separates the keys.",
 		}),
 		calls: map[string]callMetrics{},
+		txns:  newTxnMetrics(r),
 	}
 	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // the metric exists before the first retry
 	stages := prometheus.NewHistogramVec(prometheus.HistogramOpts{

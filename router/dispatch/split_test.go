@@ -61,11 +61,16 @@ func TestAnAtomicBatchAcrossASplit(t *testing.T) {
 	}{
 		{"one tag", "{t}%d", false, 0, 1},
 		{"one tag, in doubt", "{t}%d", true, 0, 1},
-		{"separated", "k%d", false, kvpb.Reason_REASON_CROSS_SHARD, 0},
-		{"separated, in doubt", "k%d", true, kvpb.Reason_REASON_LEADERSHIP_LOST, 1},
+		{"separated", "k%d", false, 0, 1},
+		{"separated, in doubt", "k%d", true, 0, 1},
+		{"separated, below level 6", "k%d", false, kvpb.Reason_REASON_CROSS_SHARD, 0},
+		{"separated, in doubt, below level 6", "k%d", true, kvpb.Reason_REASON_LEADERSHIP_LOST, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := open(t, 1)
+			if c.want != 0 {
+				h.WithoutTransactions()
+			}
 			if c.lost {
 				h.loseFirstResponse(func() { h.split(1) })
 			} else {

@@ -99,7 +99,7 @@ func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 		if writes {
 			c = counts{writes: weight, bytes: bytes}
 		}
-		r.current.add(user, q.Shard, key, c)
+		r.current.add(user, q.shardOf(key), key, c)
 		r.countSample(weight)
 	}
 }

@@ -3,17 +3,20 @@ package load
 import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Request is a finished request for one shard, or a published message.
+// Request is a finished request, or a published message.
 type Request struct {
 	Request  *kvpb.Request // nil for a message
 	Response *kvpb.Response
 	// Shard is zero if the request was refused before it was routed. It then counts only for its
 	// user, so that users cannot list keys that they have no rights on.
 	Shard ident.ShardID
+	// Routes is set if the keys lie in several shards. Each then counts for its own.
+	Routes *routes.Table
 	// MessageBytes is the size of a published message.
 	MessageBytes int
 }
@@ -25,6 +28,13 @@ func CountKeys(r *kvpb.Request) int {
 }
 
 func (q Request) bytes() int { return q.Request.SizeVT() + q.Response.SizeVT() + q.MessageBytes }
+
+func (q Request) shardOf(key []byte) ident.ShardID {
+	if q.Routes == nil || q.Shard == 0 || key == nil {
+		return q.Shard
+	}
+	return q.Routes.Find(key).Shard
+}
 
 // operation returns the i-th of the CountKeys keys. A page of a scan has none.
 func (q Request) operation(i int) (key []byte, writes bool) {

@@ -1,7 +1,6 @@
 package parts
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -10,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Batch is the progress of a batch of writes. Its owner sends the parts that Next returns, reports
+// Batch is the progress of a batch that is not atomic. Its owner sends the parts that Next returns, reports
 // the end of each with Answered or Moved, and calls Next again, until there is a Response.
 //
 // All parts carry one sequence of one session. A shard applies one command with that sequence, and
@@ -28,8 +27,6 @@ type Batch struct {
 
 	unsent, inFlight int // writes in these states
 	room             int // bytes left for previous values
-	applied          bool
-	failure          *kvpb.ErrorDetail // of an atomic batch
 }
 
 // batchWrite is the state of one write.
@@ -64,7 +61,7 @@ func NewBatch(r *kvpb.BatchWriteRequest, maxResponseBytes int) *Batch {
 	n := len(r.Writes)
 	b := &Batch{
 		request: r, writes: make([]batchWrite, n), answers: make([]*kvpb.WriteAnswer, n),
-		unsent: n, room: maxResponseBytes, applied: !r.Atomic,
+		unsent: n, room: maxResponseBytes,
 	}
 	for i, w := range r.Writes {
 		b.writes[i].hash = partition.Of(write.Of(w).Key)
@@ -72,23 +69,12 @@ func NewBatch(r *kvpb.BatchWriteRequest, maxResponseBytes int) *Batch {
 	return b
 }
 
-// HasSeveralHashes reports whether a split could separate the keys.
-func (b *Batch) HasSeveralHashes() bool {
-	return slices.ContainsFunc(b.writes, func(w batchWrite) bool { return w.hash != b.writes[0].hash })
-}
-
 // Next returns the parts to send now, and counts them as in flight.
 func (b *Batch) Next(table *routes.Table) []*BatchPart {
 	if b.unsent == 0 {
 		return nil
 	}
-	all := b.divide(table)
-	if b.request.Atomic && len(all) > 1 {
-		b.failure = crossShard(len(all), b.writes[0].doubt)
-		b.unsent = 0
-		return nil
-	}
-	due := slices.DeleteFunc(all, func(p *BatchPart) bool { return !b.has(p, unsent) || b.has(p, inFlight) })
+	due := slices.DeleteFunc(b.divide(table), func(p *BatchPart) bool { return !b.has(p, unsent) || b.has(p, inFlight) })
 	for _, p := range due {
 		b.start(p)
 	}
@@ -112,28 +98,13 @@ func (b *Batch) divide(table *routes.Table) []*BatchPart {
 	return all
 }
 
-// crossShard is the error of an atomic batch whose keys lie in several shards. No shard can be asked
-// for the outcome of an earlier attempt: one without it would have to apply foreign keys.
-func crossShard(shards int, doubt *Doubt) *kvpb.ErrorDetail {
-	if doubt == nil {
-		return kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
-			"the keys of the atomic batch lie in %d shards; nothing was written: give them one {tag}", shards)
-	}
-	cause := doubt.Err
-	return &kvpb.ErrorDetail{
-		Kind: cause.Kind, Reason: cause.Reason, Shard: cause.Shard, Store: cause.Store,
-		Message: fmt.Sprintf("%s; then a split put the keys of the atomic batch into %d shards, so all or none were written: "+
-			"read them to find out, and give them one {tag}", cause.Message, shards),
-	}
-}
-
 func (b *Batch) has(p *BatchPart, state writeState) bool {
 	return slices.ContainsFunc(p.indexes, func(i int) bool { return b.writes[i].state == state })
 }
 
 // start completes a part and marks its writes.
 func (b *Batch) start(p *BatchPart) {
-	p.Request = &kvpb.BatchWriteRequest{Atomic: b.request.Atomic, Writes: make([]*kvpb.Write, len(p.indexes))}
+	p.Request = &kvpb.BatchWriteRequest{Writes: make([]*kvpb.Write, len(p.indexes))}
 	for n, i := range p.indexes {
 		w := &b.writes[i]
 		p.Request.Writes[n] = b.request.Writes[i]
@@ -161,10 +132,6 @@ func (b *Batch) Moved(p *BatchPart, doubt *Doubt) {
 func (b *Batch) Answered(p *BatchPart, r *kvpb.Response) {
 	b.inFlight -= len(p.indexes)
 	failure := r.GetError()
-	if b.request.Atomic {
-		b.failure = failure
-		b.applied = r.GetBatchWrite().GetApplied()
-	}
 	for n, i := range p.indexes {
 		b.writes[i].state = ended
 		if failure != nil {
@@ -199,11 +166,8 @@ func (b *Batch) fit(a *kvpb.WriteAnswer) *kvpb.WriteAnswer {
 
 // Response returns the response to the batch, or nil while a write is unsent or in flight.
 func (b *Batch) Response() *kvpb.Response {
-	switch {
-	case b.unsent+b.inFlight > 0:
+	if b.unsent+b.inFlight > 0 {
 		return nil
-	case b.failure != nil:
-		return kvpb.ErrorResponse(b.failure)
 	}
-	return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{Answers: b.answers, Applied: b.applied}}}
+	return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{Answers: b.answers, Applied: true}}}
 }

@@ -58,12 +58,13 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 // batch is a parsed body: reads and writes in any order. writesAt and
 // readsAt hold their positions among the operations.
 type batch struct {
-	atomic   bool // all or nothing; the keys lie in one shard, and there are no reads
-	size     int
-	writes   []*kvpb.Write
-	writesAt []int
-	reads    [][]byte
-	readsAt  []int
+	atomic    bool // all or nothing; there are no reads
+	oneMoment bool // of the reads
+	size      int
+	writes    []*kvpb.Write
+	writesAt  []int
+	reads     [][]byte
+	readsAt   []int
 }
 
 // parseBatch refuses the whole body if any part of it is invalid.
@@ -77,6 +78,8 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 		switch name {
 		case "atomic":
 			b.atomic, err = v.bool()
+		case "one_moment":
+			b.oneMoment, err = v.bool()
 		case "operations":
 			operations = v
 			if v[0] != '[' {
@@ -142,7 +145,7 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 		}
 	}
 	if len(b.reads) > 0 {
-		read, err := kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: b.reads})
+		read, err := kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: b.reads, OneMoment: b.oneMoment})
 		if err != nil && len(b.writes) == 0 {
 			return all, err
 		}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,27 @@ func TestBatch(t *testing.T) {
 		{"applied":true,"existed":false}
 	]}`)
 	h.do("POST", "/v1/batch", `{"operations":[]}`).want(t, http.StatusOK).says(t, `{"applied":true,"answers":[]}`)
+}
+
+func TestABatchCanAskForReadsOfOneMoment(t *testing.T) {
+	h := open(t, Config{})
+	var asked atomic.Bool
+	h.server.http.Handler.(*handler).config.KV = oneMoment{h.store, &asked}
+	h.do("POST", "/v1/batch", `{"one_moment":true,"operations":[{"op":"get","key":"a"}]}`).want(t, http.StatusOK)
+	if !asked.Load() {
+		t.Error("the keys were read one by one")
+	}
+}
+
+// oneMoment records whether BatchGet was asked for one moment.
+type oneMoment struct {
+	*store
+	asked *atomic.Bool
+}
+
+func (o oneMoment) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+	o.asked.Store(r.OneMoment)
+	return o.store.BatchGet(ctx, r)
 }
 
 // The value is omitted because the response is full.

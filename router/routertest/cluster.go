@@ -29,6 +29,8 @@ type Cluster struct {
 	lastID ident.ShardID
 	script Script
 	hints  bool
+	// oneHashOnly refuses the requests of level 6.
+	oneHashOnly bool
 	// requests counts those that each store received.
 	requests map[ident.StoreID]int
 	// messages counts those that all stores received.
@@ -48,6 +50,8 @@ type shard struct {
 	leader ident.StoreID // zero while there is none
 	term   uint64
 	data   *fsmtest.Store
+	// draining is set while a split waits for the prepared parts.
+	draining bool
 	// children have replaced the shard, unless they are nil.
 	children []*shard
 }
@@ -65,7 +69,7 @@ func New(t testing.TB, stores, shards int) *Cluster {
 	}
 	for n, r := range partition.Even(shards) {
 		s := &shard{id: ident.ShardID(n + 1), of: r, term: 1}
-		s.data = fsmtest.NewStore(fsmtest.Options{Shard: s.id})
+		s.data = fsmtest.NewStore(fsmtest.Options{Shard: s.id, Hashes: r})
 		s.epoch.Generation, s.epoch.Version = 1, 1
 		s.leader = ident.StoreID(n%stores + 1)
 		c.shards[s.id] = s

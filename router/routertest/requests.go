@@ -39,8 +39,14 @@ func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
+	if c.oneHashOnly && needsTransactions(r) {
+		return Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command needs a higher feature level than shard %d has", s.id))
+	}
 	if key := s.foreignKey(r); key != nil {
 		return Refuse(kvpb.Detail(kvpb.Reason_REASON_FAULT, "the router sent the key %q to shard %d, which does not own it", key, s.id))
+	}
+	if s.draining && r.GetTxnPrepare() != nil {
+		return Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %d is about to split", s.id))
 	}
 	return s.data.Do(r)
 }

@@ -17,6 +17,7 @@ func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	parent := c.shards[id]
+	c.drain(parent)
 	// The cut is near the middle, and differs in each attempt.
 	width := parent.of.Last - parent.of.First
 	cut := parent.of.First + width/8*partition.Hash(3+c.lastID%3)

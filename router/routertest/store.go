@@ -21,11 +21,14 @@ type Store struct {
 	ID   ident.StoreID
 	Addr string
 
-	t       testing.TB
-	cluster *Cluster
-	mu      sync.Mutex
-	server  *grpc.Server // nil while the store is dead
-	hops    *hop.Server
+	t        testing.TB
+	cluster  *Cluster
+	mu       sync.Mutex
+	server   *grpc.Server // nil while the store is dead
+	hops     *hop.Server
+	listener net.Listener
+	// streams holds the sender of each open stream.
+	streams map[*func(*kvpb.Responses) error]bool
 }
 
 func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
@@ -34,7 +37,7 @@ func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Store{ID: id, t: t, cluster: c, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0])}
+	s := &Store{ID: id, t: t, cluster: c, streams: map[*func(*kvpb.Responses) error]bool{}, Addr: fmt.Sprintf("127.0.0.1:%d", ports[0])}
 	s.Start()
 	t.Cleanup(s.Kill)
 	return s
@@ -52,19 +55,20 @@ func (s *Store) Start() {
 	server := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.server, s.hops = server, hops
+	s.server, s.hops, s.listener = server, hops, listener
 	go func() { _ = server.Serve(listener) }()
 }
 
 // Kill cuts all connections. A second one does nothing.
 func (s *Store) Kill() {
 	s.mu.Lock()
-	server, hops := s.server, s.hops
+	server, hops, listener := s.server, s.hops, s.listener
 	s.server = nil
 	s.mu.Unlock()
 	if server != nil {
 		server.Stop()
 		hops.Close()
+		_ = listener.Close() // Stop misses it if Serve has not begun
 	}
 }
 
@@ -77,6 +81,7 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 		defer sending.Unlock()
 		return stream.Send(answers)
 	}
+	defer s.track(&send)()
 	for {
 		message, err := stream.Recv()
 		if err != nil {

@@ -90,16 +90,12 @@ func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
 	}
 }
 
-// CheckTxn refuses a transaction that is incomplete, exceeds a limit (T1) or has keys of several
-// hashes (T2).
+// CheckTxn refuses a transaction that is incomplete or exceeds a limit (T1).
 func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if err := command.CheckTxn(countParts(r), command.MaxBatch, r.SizeVT()); err != nil {
 		return Refusal(err)
 	}
-	if d := checkParts(r); d != nil {
-		return d
-	}
-	return CheckOneHash(r)
+	return checkParts(r)
 }
 
 func checkParts(r *kvpb.TxnRequest) *kvpb.ErrorDetail {

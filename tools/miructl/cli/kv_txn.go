@@ -16,7 +16,7 @@ func newKVTxn(e *env) *cobra.Command {
 	var p putFlags
 	cmd := &cobra.Command{
 		Use:   "txn [COMPARISON...] [OPERATION...] [else OPERATION...]",
-		Short: "Compare, read and write keys of one {tag} atomically",
+		Short: "Compare, read and write any keys atomically",
 		Long: `Run the operations if all comparisons hold, and otherwise those after else.
 Comparisons: if-absent KEY, if-present KEY, if-value KEY VALUE, if-version KEY N.
 Operations: get KEY, put KEY VALUE, del KEY. The flags apply to every put.

@@ -1,0 +1,92 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// transaction connects a client's request to the machine that runs it.
+//
+// The request is a flight like any other, which sends nothing itself. So its rights are checked
+// once (X21), it takes one admission slot and one sequence, and metrics and the slow log see it
+// once. Each step of the machine is a further flight that does none of that.
+type transaction struct {
+	options transact.Options
+	flight  *flight
+	machine *transact.Txn
+	result  transact.Result
+	// heldBytes are the values that steps have returned. Admission is charged for them until the result.
+	heldBytes int
+	answered  bool
+}
+
+// StartTxn is Start for a Txn or an atomic batch over any keys, with options. The request must be
+// within the limits of X16.
+func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(transact.Result)) {
+	x := &transaction{options: o}
+	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, respond: func(r *kvpb.Response) {
+		x.result.Response = r
+		respond(x.result)
+	}}
+	d.launch(x.flight)
+}
+
+// startAtomic starts a Txn or an atomic batch. A Txn of one hash needs no coordinator, because it
+// follows its key through any split.
+func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	hashes := transact.Hashes(req)
+	oneHash := hashes.First == hashes.Last
+	if req.GetTxn() != nil && oneHash {
+		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
+		return
+	}
+	if req.GetBatchWrite() != nil && !oneHash {
+		d.metrics.multiHashBatches.Inc()
+	}
+	d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
+}
+
+// begin takes the place of the flight's first attempt.
+func (x *transaction) begin() {
+	f := x.flight
+	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
+		Request:    &kvpb.Request{Call: f.req.Call, Session: f.session()},
+		Deadline:   f.deadline,
+		OwnSession: f.routerWrite != nil,
+		Options:    x.options,
+	})
+	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
+}
+
+// noteStep charges a step's values, and lets the slow log show the last step before the result. The
+// run's lock is held.
+func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
+	if x.answered {
+		return
+	}
+	f := x.flight
+	f.attempts = max(f.attempts, step.attempts)
+	f.route, f.store = step.route, step.store
+	f.sentAt, f.settledAt, f.took = step.sentAt, step.settledAt, step.took
+	if r.GetFetch() == nil && r.GetTxnPrepare() == nil {
+		return
+	}
+	if n := request.ValueBytes(r); n > 0 {
+		f.dispatcher.admission.bytes.ForceAcquire(n)
+		x.heldBytes += n
+	}
+}
+
+// finish gives the client its result.
+func (x *transaction) finish(result *transact.Result) {
+	f := x.flight
+	x.result = *result
+	f.attempts = max(f.attempts, result.Attempts)
+	f.dispatcher.admission.bytes.Release(x.heldBytes)
+	f.dispatcher.metrics.txns.record(result, f.write)
+	f.finish(result.Response)
+}

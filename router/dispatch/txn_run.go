@@ -1,0 +1,174 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// run drives a machine of package transact: it starts a flight for each step, and a timer for each
+// pause. It has no goroutine.
+//
+// Steps end on the goroutines of different streams, and some end before they have started. The first
+// caller to report an event becomes the driver, and does the machine's work until none is left.
+// Others only record their events. So the work is done in order, without recursion, and without the
+// lock.
+type run struct {
+	dispatcher *Dispatcher
+	ctx        context.Context // of the client's request
+	txn        *transaction    // nil if the machine is a resolver
+	done       func()          // may be nil
+
+	mu      sync.Mutex
+	machine transact.Machine
+	driving bool
+	pending bool // an event has come since the last call of Next
+	ended   bool
+
+	// Owned by the driver.
+	wakeAt     time.Time
+	cleaningUp bool // the client has its result, and the run holds an admission slot of its own
+}
+
+func (d *Dispatcher) startRun(r *run) {
+	r.dispatcher = d
+	d.background.active.Add(1)
+	r.wake()
+}
+
+func (r *run) wake() {
+	r.mu.Lock()
+	r.drive()
+}
+
+// drive is called with the lock held, after an event. It releases the lock.
+func (r *run) drive() {
+	defer r.mu.Unlock()
+	r.pending = true
+	if r.driving {
+		return
+	}
+	r.driving = true
+	for r.pending && !r.ended {
+		r.pending = false
+		work := r.next()
+		r.mu.Unlock()
+		r.do(&work)
+		r.mu.Lock()
+	}
+	r.driving = false
+}
+
+// next needs the lock.
+func (r *run) next() transact.Work {
+	if r.txn != nil && !r.txn.answered && (r.ctx.Err() != nil || r.dispatcher.closed.Load()) {
+		r.txn.machine.Cancel()
+	}
+	work := r.machine.Next(time.Now(), r.dispatcher.cache.Table())
+	if work.Result != nil {
+		r.txn.answered = true
+	}
+	r.ended = work.Done
+	return work
+}
+
+func (r *run) do(work *transact.Work) {
+	d := r.dispatcher
+	for _, lock := range work.Resolve {
+		d.resolve(lock)
+	}
+	// The steps come first, so that the client's next request follows the TxnFinish on its stream.
+	for _, s := range work.Steps {
+		d.startStep(r.ctx, s, r.endStep)
+	}
+	if work.Result != nil {
+		r.cleaningUp = !work.Done
+		if r.cleaningUp {
+			d.admission.force(r.txn.flight.memory)
+		}
+		r.txn.finish(work.Result)
+	}
+	if work.Forget != nil {
+		d.forget(work.Forget)
+	}
+	if !work.WakeAt.IsZero() && !work.WakeAt.Equal(r.wakeAt) {
+		r.wakeAt = work.WakeAt
+		time.AfterFunc(time.Until(work.WakeAt), r.wake)
+	}
+	if work.Done {
+		r.end()
+	}
+}
+
+func (r *run) end() {
+	if r.cleaningUp {
+		r.dispatcher.admission.release(r.txn.flight.memory)
+	}
+	if r.done != nil {
+		r.done()
+	}
+	r.dispatcher.background.active.Add(-1)
+}
+
+// endStep takes the end of a step's flight. The response is nil if the step has moved.
+func (r *run) endStep(f *flight, response *kvpb.Response) {
+	r.dispatcher.syncClock(response)
+	r.mu.Lock()
+	if response == nil {
+		r.machine.Moved(f.step, f.ambiguousErr)
+	} else {
+		f.step.FirstTry = f.ambiguousErr == nil
+		r.machine.Answered(f.step, response)
+	}
+	if r.txn != nil {
+		r.txn.noteStep(f, response)
+	}
+	r.drive()
+}
+
+// syncClock gives the router's session the time of a store that has refused a step for its stamp.
+// A flight does that only for the writes that it has numbered itself.
+func (d *Dispatcher) syncClock(r *kvpb.Response) {
+	if failure := r.GetError(); failure != nil && mistimed(failure) && failure.NowMs > 0 {
+		d.session.SyncClock(failure.NowMs)
+	}
+	if decision := r.GetTxnDecide(); decision.GetSessionExpired() && decision.NowMs > 0 {
+		d.session.SyncClock(decision.NowMs)
+	}
+}
+
+// startStep starts the flight of a step. It runs as the router, and never blocks. A step that
+// releases locks goes on when the client has gone.
+func (d *Dispatcher) startStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) {
+	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
+	f.respond = func(r *kvpb.Response) { end(f, r) }
+	f.urgent = request.Resolves(s.Request)
+	if f.urgent {
+		f.ctx = context.Background()
+	}
+	if s.Pin.Shard != 0 {
+		f.pin = &s.Pin
+	}
+	f.write = request.Writes(s.Request)
+	if f.write && s.Request.Session.GetClient() == 0 {
+		f.routerWrite = d.session.Begin()
+	}
+	f.attempt()
+}
+
+// handleBusy reports whether a BUSY ends the flight, as it does for a step that holds locks (X3).
+// Any other flight has the lock that it met resolved, and retries. Its client never sees the lock (X21).
+func (f *flight) handleBusy(d *kvpb.ErrorDetail) (ends bool) {
+	if f.step != nil && f.step.NoWait {
+		return true
+	}
+	if f.dispatcher.coordinator.IsAbandoned(d.Lock) {
+		f.dispatcher.resolve(d.Lock)
+	}
+	d.Lock = nil
+	return false
+}

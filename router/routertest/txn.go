@@ -1,0 +1,84 @@
+package routertest
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// WithoutTransactions makes all shards refuse the requests of feature level 6, as older stores do.
+func (c *Cluster) WithoutTransactions() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.oneHashOnly = true
+}
+
+func needsTransactions(r *kvpb.Request) bool {
+	kind := request.KindOf(r)
+	return kind == request.LargeTxn || kind == request.Fetch || request.NeedsSync(r) || request.Resolves(r)
+}
+
+// OpenTxns counts the prepared parts of all shards, and the commits that are not forgotten.
+func (c *Cluster) OpenTxns() (parts, commits int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.shards {
+		if s.children == nil {
+			counts := s.data.Txns().Counts()
+			parts += counts.Parts
+			commits += counts.Commits
+		}
+	}
+	return parts, commits
+}
+
+// ListAbandoned lets each leader tell its routers of all open transactions, whatever their age (X9).
+func (c *Cluster) ListAbandoned() {
+	for _, id := range c.Shards() {
+		c.mu.Lock()
+		s := c.shards[id]
+		leader, list := s.leader, s.data.Do(&kvpb.Request{Call: &kvpb.Request_OpenTxns{OpenTxns: &kvpb.OpenTxnsRequest{}}})
+		c.mu.Unlock()
+		if leader != 0 && len(list.GetOpenTxns().GetTxns()) > 0 {
+			c.Stores[leader-1].notify(list)
+		}
+	}
+}
+
+// drain waits until a shard has no prepared part, and refuses new ones meanwhile (X11). The caller
+// holds the lock.
+func (c *Cluster) drain(s *shard) {
+	s.draining = true
+	for s.data.Txns().Locked() {
+		c.mu.Unlock()
+		c.ListAbandoned()
+		time.Sleep(time.Millisecond)
+		c.mu.Lock()
+	}
+	s.draining = false
+}
+
+// track lets notify use a stream until the returned function is called.
+func (s *Store) track(send *func(*kvpb.Responses) error) (end func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.streams[send] = true
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.streams, send)
+	}
+}
+
+// notify sends a response that answers no request to all routers.
+func (s *Store) notify(r *kvpb.Response) {
+	s.mu.Lock()
+	streams := slices.Collect(maps.Keys(s.streams))
+	s.mu.Unlock()
+	for _, send := range streams {
+		_ = (*send)(&kvpb.Responses{Responses: []*kvpb.Response{r}}) // fails only with the stream
+	}
+}

@@ -1,0 +1,312 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// bank is a router, a Go client and two accounts in different shards. from is at the home.
+type bank struct {
+	*fixture
+	client   *client.Client
+	from, to string
+}
+
+func openBank(t *testing.T, c router.Config) *bank {
+	t.Helper()
+	h := open(t, 3, c)
+	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = kv.Close() })
+	keys := keysOfStores(h, 2)
+	return &bank{h, kv, keys[0], keys[1]}
+}
+
+func incrementOf(key string, delta int64) *kvpb.TxnOp {
+	increment := &kvpb.IncrementRequest{Key: []byte(key), Delta: delta}
+	return &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: &kvpb.Write{Is: &kvpb.Write_Increment{Increment: increment}}}}
+}
+
+func transferOf(from, to string) *kvpb.TxnRequest {
+	return &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{incrementOf(from, -1), incrementOf(to, 1)}}
+}
+
+func (h *fixture) awaitNoOpenTxn(t *testing.T) {
+	t.Helper()
+	waittest.Until(t, "all transactions are finished and forgotten", func() bool {
+		parts, commits := h.OpenTxns()
+		return parts+commits == 0
+	})
+}
+
+// abandon lets a second router begin a transfer, and stops it without the given step.
+func (b *bank) abandon(t *testing.T, before request.Kind) {
+	t.Helper()
+	dying := &fixture{Cluster: b.Cluster}
+	dying.serve(t, router.Config{Placement: routertest.Placement{Cluster: b.Cluster}, StopTimeout: time.Millisecond})
+	waittest.Until(t, "the second router is ready", func() bool { return dying.router.Ready() == nil })
+	var reached atomic.Bool
+	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		if request.KindOf(r) == before {
+			reached.Store(true)
+		}
+		return nil, reached.Load()
+	})
+	var caller sync.WaitGroup
+	caller.Go(func() { dying.kv.Txn(t.Context(), transferOf(b.from, b.to)) })
+	waittest.Until(t, "the step is sent", reached.Load)
+	dying.stop()
+	caller.Wait()
+	b.Play(nil)
+}
+
+func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
+	b := openBank(t, router.Config{})
+	got, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to))
+	if err != nil || !got.Applied || got.Answers[1].GetWrite().GetIncrement().GetVersion() == 0 {
+		t.Fatalf("%v, %v", got, err)
+	}
+	b.awaitNoOpenTxn(t)
+	for name, want := range map[string]float64{
+		`miruvor_router_requests_total{call="txn",outcome="ok"}`: 1,
+		`miruvor_router_transactions_total{outcome="committed"}`: 1,
+		`miruvor_router_transaction_attempts_total`:              1,
+		`miruvor_router_inflight_requests`:                       0,
+		`miruvor_router_inflight_bytes`:                          0,
+	} {
+		if got := b.metric(t, name); got != want {
+			t.Errorf("%s is %v", name, got)
+		}
+	}
+}
+
+func TestBatchGetReadsAtOneMoment(t *testing.T) {
+	b := openBank(t, router.Config{})
+	var once sync.Once
+	b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+		if r.GetFetch() == nil || string(r.GetFetch().Keys[0]) != b.from {
+			return nil, false
+		}
+		response := apply()
+		once.Do(func() { b.put(t, b.to, "changed") }) // at another store
+		return response, true
+	})
+	keys := [][]byte{[]byte(b.from), []byte(b.to)}
+	got, err := b.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true})
+	if err != nil || !got.OneMoment || string(got.Answers[1].GetValue().GetValue()) != "changed" {
+		t.Errorf("%v, %v", got, err)
+	}
+	_, err = b.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true, Stale: &kvpb.Stale{}})
+	if reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+		t.Error(err)
+	}
+}
+
+func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
+	for before, want := range map[request.Kind]struct{ value, outcome string }{
+		request.TxnDecide: {"", "aborted"}, request.TxnFinish: {"1", "committed"},
+	} {
+		t.Run(want.outcome, func(t *testing.T) {
+			t.Parallel()
+			b := openBank(t, router.Config{})
+			b.abandon(t, before)
+			if got := b.get(t, b.to); got != want.value {
+				t.Errorf("read %q", got)
+			}
+			waittest.Until(t, "it is counted", func() bool {
+				return b.metric(t, `miruvor_router_transactions_resolved_total{cause="lock",outcome="`+want.outcome+`"}`) == 1
+			})
+		})
+	}
+}
+
+func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
+	for before, want := range map[request.Kind]int{request.TxnDecide: 0, request.TxnFinish: 1} {
+		b := openBank(t, router.Config{})
+		b.abandon(t, before)
+		waittest.Until(t, "no part is left", func() bool {
+			b.ListAbandoned()
+			parts, _ := b.OpenTxns()
+			return parts == 0
+		})
+		b.ListAbandoned()
+		b.awaitNoOpenTxn(t)
+		if from, to := b.Applied(b.from), b.Applied(b.to); from != want || to != want {
+			t.Errorf("the writes were applied %d and %d times, want %d", from, to, want)
+		}
+	}
+}
+
+func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) {
+	b := openBank(t, router.Config{})
+	b.abandon(t, request.TxnFinish)
+	b.Lead(b.ShardOf(b.from), 0)
+	b.put(t, "{"+b.to+"}", "beside the locked key")
+
+	_, read := b.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
+	_, txn := b.kv.Txn(within(t, 200*time.Millisecond), transferOf(keysOfStores(b.fixture, 3)[2], b.to))
+	for _, err := range []error{read, txn} {
+		if d := kvpb.DetailOf(err); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Lock != nil {
+			t.Errorf("%v", d)
+		}
+	}
+	b.Lead(b.ShardOf(b.from), 2)
+	if got := b.get(t, b.to); got != "1" {
+		t.Errorf("read %q", got)
+	}
+}
+
+func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
+	b := openBank(t, router.Config{})
+	if _, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
+		t.Fatal(err)
+	}
+	b.client.Close()
+	b.stop()
+	if parts, commits := b.OpenTxns(); parts+commits > 0 {
+		t.Errorf("%d parts and %d commits", parts, commits)
+	}
+}
+
+func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
+	b := openBank(t, router.Config{})
+	b.WithoutTransactions()
+	for _, to := range []string{b.to, "{" + b.from + "}"} {
+		_, err := b.kv.Txn(t.Context(), transferOf(b.from, to))
+		if apart := to == b.to; apart != (kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_CROSS_SHARD) || apart == (b.Applied(to) == 1) {
+			t.Errorf("to %s: %v", to, err)
+		}
+	}
+}
+
+func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
+	token, secret := access.NewToken("ci")
+	ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
+	h := &fixture{Cluster: routertest.New(t, 3, 3)}
+	h.serve(t, router.Config{Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}}}})
+	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
+	ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), keysOfStores(h, 2)
+
+	txn := transferOf(keys[0], keys[1])
+	txn.ElseOps = []*kvpb.TxnOp{incrementOf("other", 1)}
+	if _, err := h.kv.Txn(ctx, txn); reasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || h.Messages() > 0 {
+		t.Errorf("%v after %d messages", err, h.Messages())
+	}
+	if _, err := h.kv.Txn(ctx, transferOf(keys[0], keys[1])); err != nil {
+		t.Errorf("the steps need rights of their own: %v", err)
+	}
+}
+
+// Stores restart, leaders move, shards split, and responses are lost. Each transfer also counts
+// itself in a key of its own, so the test can tell how often it was applied.
+func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
+	b := openBank(t, router.Config{})
+	var lost atomic.Int64
+	b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+		if !request.NeedsSync(r) || rand.N(20) > 0 {
+			return nil, false
+		}
+		apply()
+		lost.Add(1)
+		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "deposed")), true
+	})
+	running, stop := context.WithCancel(t.Context())
+	var accounts [][]byte
+	for i := range 12 {
+		accounts = append(accounts, fmt.Appendf(nil, "account/%d", i))
+	}
+	var callers sync.WaitGroup
+	var outcomes sync.Map // by receipt, the error
+	var acknowledged, read atomic.Int64
+	for caller := range 4 {
+		callers.Go(func() {
+			for i := 0; running.Err() == nil; i++ {
+				receipt := fmt.Sprint("receipt/", caller, "/", i)
+				_, err := b.client.Txn(t.Context(), client.Txn{Then: []client.Op{
+					client.IncrementOp(accounts[rand.N(12)], -1), client.IncrementOp(accounts[rand.N(12)], 1), client.IncrementOp([]byte(receipt), 1),
+				}})
+				if outcomes.Store(receipt, err); err == nil {
+					acknowledged.Add(1)
+				}
+			}
+		})
+	}
+	callers.Go(func() {
+		for running.Err() == nil {
+			if checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
+				read.Add(1)
+			}
+		}
+	})
+	for round := range int64(8) {
+		waittest.Until(t, "there is progress", func() bool { return acknowledged.Load() > 20*round && read.Load() > round && lost.Load() > round })
+		b.disturb(round%2 == 0)
+	}
+	stop()
+	callers.Wait()
+
+	if !checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
+		t.Error("the last read failed")
+	}
+	outcomes.Range(func(receipt, outcome any) bool {
+		err, _ := outcome.(error)
+		if n := b.get(t, receipt.(string)); err == nil && n != "1" || errors.Is(err, client.ErrRefused) && n != "" || n != "" && n != "1" {
+			t.Errorf("safety violation: %s ended with %v and was applied %q times", receipt, err, n)
+		}
+		return true
+	})
+}
+
+// disturb restarts a store, and splits a shard or moves its leader.
+func (h *fixture) disturb(split bool) {
+	store := h.Stores[rand.N(3)]
+	store.Kill()
+	store.Start()
+	shards := h.Shards()
+	changed := []ident.ShardID{shards[rand.N(len(shards))]}
+	if split {
+		first, second := h.Split(changed[0])
+		changed = []ident.ShardID{first, second}
+	}
+	for _, id := range changed {
+		h.Lead(id, ident.StoreID(rand.N(3)+1))
+	}
+}
+
+// checkSum reports whether the accounts were read.
+func checkSum(t *testing.T, accounts []client.Answer) bool {
+	if slices.ContainsFunc(accounts, func(a client.Answer) bool { return a.Err != nil }) {
+		return false
+	}
+	sum := 0
+	for _, a := range accounts {
+		n, _ := strconv.Atoi(string(a.Record.Value))
+		sum += n
+	}
+	if sum != 0 {
+		t.Errorf("safety violation: the accounts add up to %d", sum)
+	}
+	return true
+}
