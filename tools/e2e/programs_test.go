@@ -205,13 +205,13 @@ func (p programs) windowEnds(t *testing.T) {
 
 // refusals uses the accounts and the receipt that the README leaves.
 func (p programs) refusals(t *testing.T) {
-	before := p.ctl(t, "kv scan --prefix {bank}/")
+	before := p.ctl(t, "kv scan --prefix bank/")
 	p.expect(t, "transfer new ann bob 71", 1, "ann has only 70")
 	p.expect(t, "transfer new ann eve 1", 1, "eve has no account")
 	p.expect(t, "transfer new ann ann 1", 1, "two different accounts")
 	p.expect(t, "transfer order-7 ann bob 1", 1, "another transfer: 30 from ann to bob")
 	p.with("MIRUVOR_PASSWORD=wrong").expect(t, "transfer new ann bob 1", 1, "UNAUTHENTICATED")
-	if after := p.ctl(t, "kv scan --prefix {bank}/"); after != before {
+	if after := p.ctl(t, "kv scan --prefix bank/"); after != before {
 		t.Errorf("the keys were\n%s\nand are\n%s", before, after)
 	}
 }
@@ -263,12 +263,12 @@ func (p programs) concurrentRequests(t *testing.T) {
 
 // Each run makes a transfer of its own, and one that two other runs make too.
 func (p programs) concurrentTransfers(t *testing.T) {
-	p.ctl(t, "kv txn put {bank}/account/shared-a 1000 put {bank}/account/shared-b 1000")
+	p.ctl(t, "kv txn put bank/account/shared-a 1000 put bank/account/shared-b 1000")
 	p.concurrently(func(p programs, round int) {
 		p.expect(t, fmt.Sprintf("transfer shared-%d shared-a shared-b 100", round), 0, "done")
 		p.expect(t, "transfer "+fresh()+" shared-b shared-a 1", 0, "done")
 	})
-	p.expectKeys(t, "{bank}/account/shared-", "a 709 b 1291")
+	p.expectKeys(t, "bank/account/shared-", "a 709 b 1291")
 }
 
 // lostResponses runs behind a lossyProxy.
@@ -282,9 +282,9 @@ func (p programs) lostResponses(t *testing.T) {
 	p.expect(t, "ratelimit "+name+" 3 600", 3, "denied")
 	p.expectKeys(t, "rate/"+name, "4")
 
-	p.ctl(t, fmt.Sprintf("kv txn put {bank}/account/%[1]sa 100 put {bank}/account/%[1]sb 0", name))
+	p.ctl(t, fmt.Sprintf("kv txn put bank/account/%[1]sa 100 put bank/account/%[1]sb 0", name))
 	p.expect(t, fmt.Sprintf("transfer %[1]s %[1]sa %[1]sb 30", name), 0, "done")
-	p.expectKeys(t, "{bank}/account/"+name, "a 70 b 30")
+	p.expectKeys(t, "bank/account/"+name, "a 70 b 30")
 }
 
 // lossyProxy forwards each HTTPS request to a router, and breaks the connection in place of every

@@ -12,9 +12,9 @@ import { type Answer, txn } from "./miruvor.js";
 async function transfer(id: string, from: string, to: string, amount: bigint): Promise<void> {
   if (amount < 1n || from === to) throw new Error("a transfer needs a positive amount and two different accounts");
   const receipt = `${amount} from ${from} to ${to}`;
-  const receiptKey = `{bank}/transfer/${id}`;
-  const fromKey = `{bank}/account/${from}`;
-  const toKey = `{bank}/account/${to}`;
+  const receiptKey = `bank/transfer/${id}`;
+  const fromKey = `bank/account/${from}`;
+  const toKey = `bank/account/${to}`;
   const reads = [receiptKey, fromKey, toKey].map((key) => ({ op: "get" as const, key }));
 
   for (let attempt = 0; attempt < 100; attempt++) {

@@ -17,9 +17,9 @@ def transfer(transfer_id: str, source: str, target: str, amount: int) -> None:
     if amount < 1 or source == target:
         raise Error("a transfer needs a positive amount and two different accounts")
     receipt = f"{amount} from {source} to {target}"
-    receipt_key = f"{{bank}}/transfer/{transfer_id}"
-    source_key = f"{{bank}}/account/{source}"
-    target_key = f"{{bank}}/account/{target}"
+    receipt_key = f"bank/transfer/{transfer_id}"
+    source_key = f"bank/account/{source}"
+    target_key = f"bank/account/{target}"
 
     for _ in range(100):
         reads = [{"op": "get", "key": key} for key in (receipt_key, source_key, target_key)]

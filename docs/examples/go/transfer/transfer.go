@@ -15,7 +15,7 @@ func transfer(ctx context.Context, kv *client.Client, id, from, to string, amoun
 	if amount < 1 || from == to {
 		return errors.New("a transfer needs a positive amount and two different accounts")
 	}
-	receiptKey := []byte("{bank}/transfer/" + id)
+	receiptKey := []byte("bank/transfer/" + id)
 	receipt := fmt.Sprintf("%d from %s to %s", amount, from, to)
 
 	// Transact runs the function again if another client changes a key that it has read.
@@ -41,7 +41,7 @@ func transfer(ctx context.Context, kv *client.Client, id, from, to string, amoun
 }
 
 func add(tx *client.Tx, account string, amount int64) error {
-	key := []byte("{bank}/account/" + account)
+	key := []byte("bank/account/" + account)
 	record, found, err := tx.Get(key)
 	if err != nil {
 		return err
