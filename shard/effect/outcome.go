@@ -139,6 +139,6 @@ const (
 	Locked
 	// TxnsFull: the shard holds as many parts or decisions as it may (X3).
 	TxnsFull
-	// PartGone: the TxnPrepare is a late duplicate, or its session has expired (X10).
+	// PartGone: the TxnPrepare is a late duplicate, whose part has been finished (X10).
 	PartGone
 )

@@ -80,8 +80,8 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if p := t.table.prepared[c.Step.ID]; p != nil {
 		return m.evaluatePart(p, (*effect.Evaluator).Prepare)
 	}
-	if _, known := m.lookupStep(c); known {
-		return effect.Outcome{Refusal: effect.PartGone}, nil
+	if stored, known := m.lookupStep(c); known {
+		return effect.Outcome{Refusal: cmp.Or(stored.Refusal, effect.PartGone)}, nil
 	}
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil

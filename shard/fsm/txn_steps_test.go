@@ -133,6 +133,14 @@ func TestAPartTakesEffectOnceAndOnlyAtItsCommit(t *testing.T) {
 	}
 }
 
+// A router whose clock is behind corrects it by this refusal.
+func TestAPrepareFromBeforeTheEvictedSessionsIsExpired(t *testing.T) {
+	h := stepHarness(t)
+	h.machine.sessions.floor = h.now
+	h.expect(effect.SessionExpired, inSession(prepareOf(1, plainPut("k")), 1))
+	h.expect(0, plainPut("k"))
+}
+
 func TestAPartRunsByTheTimeOfItsPrepare(t *testing.T) {
 	h := stepHarness(t)
 	h.applyAlone(expiringPut("old", 10))
