@@ -49,7 +49,7 @@ func TestStepsKeepTheirBytesAndNeedTheSixthLevel(t *testing.T) {
 		if _, _, err := decode(encode(Header{Level: level.Watch}, []Command{c})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("kind %d at level 5: %v", c.Kind, err)
 		}
-		for end := range len(entry) {
+		for end := range entry {
 			if _, _, err := decode(entry[:end]); !errors.Is(err, ErrMalformed) {
 				t.Errorf("kind %d, cut at %d: %v", c.Kind, end, err)
 			}

@@ -358,7 +358,8 @@ func drawStep(t *rapid.T, nowMs uint64) command.Command {
 	c := rapid.SampledFrom([]command.Command{
 		prepareOf(id, ops...), inSession(prepareOf(id, ops...), 100+sequence), finishOf(id, true), finishOf(id, false),
 		decideOf(id, sequence, ops...), abortOf(id), inSession(abortOf(id), sequence), forgetOf(id),
-		inSession(txnOf(nil, ops, nil), sequence), drawTxnPart(t, command.Put), {Kind: command.DeleteRange, Number: 2},
+		inSession(txnOf(nil, ops, nil), sequence), drawTxnPart(t, command.Put),
+		{Kind: command.DeleteRange, Number: 2},
 	}).Draw(t, "command")
 	if c.Step != nil {
 		c.Step.Limit = nowMs + rapid.Uint64Range(0, 6).Draw(t, "limit")
@@ -373,9 +374,9 @@ func describeStep(out effect.Outcome) string {
 		return describe(out)
 	}
 	out.Step = nil
-	text := fmt.Sprint(describe(out), step.Lock != nil, step.Committed, step.Else, step.Participants, step.SessionExpired, step.ResultOf, step.Others)
+	text := fmt.Sprint(describe(out), step.Lock != nil, step.Committed, step.Else, step.Participants, step.SessionExpired, step.ResultOf)
 	if step.Result != nil {
-		text += describe(*step.Result)
+		text += describe(*step.Result) + string(step.Others)
 	}
 	if step.Then != nil {
 		text += describe(step.Then.Outcome)
