@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -210,5 +213,43 @@ func TestASplitDrainsItsShardAndPassesDecisionsOn(t *testing.T) {
 		if r := x.replica(id, 1).Txns; r.GetDecisions() > 0 {
 			t.Errorf("the parent still reports %v", r)
 		}
+	}
+}
+
+// Every part here commits, so a read that begins after a prepare must see its write. A missed release
+// would leave a request waiting for an hour.
+func TestConcurrentReadsAndWritesNeitherPassNorMissALock(t *testing.T) {
+	c, first := newLockedCluster(t, 0)
+	c.ask(1, finishCall(first, true))
+	var prepared atomic.Uint64
+	var over atomic.Bool
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer over.Store(true)
+	leader := c.leader()
+	clients.Go(func() {
+		for !over.Load() {
+			want := prepared.Load()
+			got := c.call(leader, 1, getCall("counter")).GetGet()
+			if number, _ := strconv.ParseUint(string(got.GetValue()), 10, 64); got != nil && number < want {
+				t.Errorf("read %d after the prepare of %d", number, want)
+			}
+		}
+	})
+	clients.Go(func() {
+		for !over.Load() {
+			c.call(leader, 1, putCall("k", "plain"))
+		}
+	})
+	for number := uint16(2); number < 100; number++ {
+		a, txn := attemptAt(number, uint64(time.Now().UnixMilli())), puts("counter", "k")
+		txn.ThenOps[0].GetWrite().GetPut().Value = fmt.Append(nil, number)
+		if c.call(c.leader(), 1, prepareCall(a, txn)).GetError() == nil { // the held put may refuse it
+			prepared.Store(uint64(number))
+		}
+		c.ask(1, finishCall(a, true))
+	}
+	if prepared.Load() == 0 {
+		t.Error("no part was prepared")
 	}
 }
