@@ -64,6 +64,8 @@ type Config struct {
 	HTTPMaxClients int
 	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. By memory, or 256 MiB.
 	HTTPMaxBodyBytes int64
+	// HTTPHosts, unless empty, are the only names that HTTPAddr serves, beside localhost and ConsoleHosts.
+	HTTPHosts []string
 	// NoConsole turns off the console at /console/ of HTTPAddr.
 	NoConsole bool
 	// ConsoleHosts are the names under which other machines may open the console without a login.
@@ -206,7 +208,7 @@ func (c Config) validate() error {
 	if c.StreamsPerStore < 1 || c.StreamsPerStore > 4 {
 		return fmt.Errorf("--streams-per-store is %d: give 1 to 4", c.StreamsPerStore)
 	}
-	if err := c.consoleOptions().Check(); err != nil {
+	if err := c.checkHosts(); err != nil {
 		return err
 	}
 	if c.RedisAddr == Off {

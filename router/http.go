@@ -1,7 +1,9 @@
 package router
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -23,7 +25,7 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 		KV: httpStore{s}, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(s, registry),
-		Watch: s.watches.Watch,
+		Watch: s.watches.Watch, Hosts: r.config.servedHosts(),
 	})
 	if err != nil {
 		return err
@@ -31,6 +33,18 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 	r.http = f
 	r.frontends = append(r.frontends, f)
 	return nil
+}
+
+func (c Config) checkHosts() error {
+	return cmp.Or(rest.Hosts(c.HTTPHosts).Check("http-hosts"), rest.Hosts(c.ConsoleHosts).Check("console-hosts"))
+}
+
+// servedHosts is empty if every name is served.
+func (c Config) servedHosts() rest.Hosts {
+	if len(c.HTTPHosts) == 0 {
+		return nil
+	}
+	return slices.Concat(c.HTTPHosts, c.ConsoleHosts)
 }
 
 // HTTPAddr is where HTTP clients reach the router, "" if they do not.

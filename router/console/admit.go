@@ -97,8 +97,7 @@ func (c *Console) checkUnidentified(r *http.Request) string {
 		return "in a cluster with TLS the console needs a user or a client certificate: add users (miructl auth enable), or give the browser a certificate"
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
-	listed := slices.ContainsFunc(c.config.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
-	if listed || isLocal(r, host) {
+	if c.config.Hosts.Has(host) || isLocal(r, host) {
 		return ""
 	}
 	return "without a login the console serves only browsers on the router's machine, at localhost: " +

@@ -2,9 +2,6 @@ package console
 
 import (
 	"context"
-	"fmt"
-	"net/netip"
-	"regexp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/rest"
 )
 
 // Driver is the console's interface to the placement driver; see pd/client.
@@ -46,17 +44,5 @@ type Options struct {
 	Actions bool
 	// Hosts are the names and IP addresses under which browsers on other machines may use the
 	// console without logging in, if the cluster admits such clients.
-	Hosts []string
-}
-
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
-
-// Check returns the first invalid option.
-func (o Options) Check() error {
-	for _, host := range o.Hosts {
-		if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
-			return fmt.Errorf("--console-hosts has %q: give host names or IP addresses without scheme, port or wildcard, such as db.example.org", host)
-		}
-	}
-	return nil
+	Hosts rest.Hosts
 }

@@ -207,14 +207,3 @@ func TestThePageLoadsBeforeTheRouterKnowsItsUsers(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyBareNamesAreHosts(t *testing.T) {
-	for host, valid := range map[string]bool{
-		"db.example.org": true, "10.0.0.1": true, "fd00::1": true,
-		"": false, "*": false, "db:7402": false, "http://db": false, "db ": false,
-	} {
-		if err := (Options{Hosts: []string{host}}).Check(); (err == nil) != valid {
-			t.Errorf("%q: %v", host, err)
-		}
-	}
-}

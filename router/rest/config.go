@@ -43,6 +43,8 @@ type Config struct {
 	Connections *load.Connections
 	// Console returns the handler of ConsolePath. Nil: there is no console.
 	Console func(Host) http.Handler
+	// Hosts are the names that requests may have in their Host header. Empty: any.
+	Hosts Hosts
 	// TLS secures connections; nil: they are not encrypted.
 	TLS *tls.Config
 	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may

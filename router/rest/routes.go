@@ -16,7 +16,7 @@ import (
 // connections, and it answers in plain text. So a request passes these steps, and any of them may
 // refuse it with a JSON error:
 //
-//  1. ServeHTTP checks the limits on connections and requests, the origin and the path.
+//  1. ServeHTTP checks the limits on connections and requests, the host, the origin and the path.
 //  2. authenticated identifies the caller. It precedes the body, so an unknown caller holds none
 //     of the budget.
 //  3. The route reads the body, charging it as it arrives, and parses the parameters.
@@ -97,6 +97,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer h.multiplexed.Release(1)
+	}
+	if !h.config.Hosts.allow(r.Host) {
+		refuseAs(w, http.StatusForbidden, invalid("this router does not serve the host name %.256q: use its IP address, or add the name to --http-hosts", r.Host))
+		return
 	}
 	// Reject cross-site writes from browsers.
 	if err := h.origin.Check(r); err != nil {

@@ -87,7 +87,7 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	addrs = []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)}
 	made.router = made.node(c, "router", "router", "miruvor-router", addrs,
 		"--addr="+addrs[0], "--redis-addr="+addrs[1], "--redis-allow-flush", "--http-addr="+addrs[2], "--admin-actions",
-		"--metrics-addr="+addrs[3], "--pd="+made.pd.addr, c.memoryFlag(memory.MinRouter))
+		"--http-hosts=localhost", "--metrics-addr="+addrs[3], "--pd="+made.pd.addr, c.memoryFlag(memory.MinRouter))
 	made.router.spec.Args = append(made.router.spec.Args, c.RouterFlags...)
 	return made, nil
 }

@@ -225,7 +225,9 @@ describe("the console", () => {
     assert.doesNotMatch(await cluster.ctl("store", "ls"), /draining/);
 
     await page.goto(cluster.consoleUrl.replace("127.0.0.1", otherName));
-    await page.getByRole("alert").getByText("--console-hosts").waitFor();
+    await page.getByText("--http-hosts").waitFor();
+    const rebound = await page.evaluate(async () => (await fetch("/v1/kv/rebound", { method: "PUT" })).status);
+    assert.equal(rebound, 403);
   });
 
   it("explains the death of a store within 5 s", async (t) => {

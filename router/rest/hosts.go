@@ -1,0 +1,44 @@
+package rest
+
+import (
+	"fmt"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Hosts lists the names under which a server may be reached.
+//
+// A page of another site can point its own name at this server (DNS rebinding), and then counts
+// as the same origin. Only the Host header shows that. No site can own an IP address or localhost
+// in this way, so those are always allowed.
+type Hosts []string
+
+var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
+
+// Check returns an error that names the flag if an entry is no host name or IP address.
+func (h Hosts) Check(flag string) error {
+	for _, host := range h {
+		if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
+			return fmt.Errorf("--%s has %q: give host names or IP addresses without scheme, port or wildcard, such as db.example.org", flag, host)
+		}
+	}
+	return nil
+}
+
+// Has reports whether a name is listed.
+func (h Hosts) Has(name string) bool {
+	return slices.ContainsFunc(h, func(listed string) bool { return strings.EqualFold(listed, name) })
+}
+
+// allow reports whether a request with this Host header is served. An empty list allows all.
+func (h Hosts) allow(header string) bool {
+	if len(h) == 0 || header == "" { // browsers always send the header
+		return true
+	}
+	name := (&url.URL{Host: header}).Hostname()
+	_, err := netip.ParseAddr(name)
+	return err == nil || strings.EqualFold(name, "localhost") || h.Has(name)
+}
