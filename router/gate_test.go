@@ -66,7 +66,7 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 	}
 	for _, method := range h.router.Methods() {
 		name, isKV := strings.CutPrefix(method, kvMethods)
-		if !isKV || name == "Watch" { // its request is small, and takes a slot of its own
+		if !isKV || strings.HasPrefix(name, "Watch") { // the request of a watch is small, and takes a slot of its own
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

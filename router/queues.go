@@ -30,7 +30,7 @@ func (q *queues) of(ctx context.Context) *budget.Budget {
 	}
 	switch method, _ := grpc.Method(ctx); method {
 	case "", kvpb.KV_BatchGet_FullMethodName, kvpb.KV_BatchWrite_FullMethodName, kvpb.KV_Scan_FullMethodName, kvpb.KV_DeleteRange_FullMethodName,
-		kvpb.KV_Watch_FullMethodName:
+		kvpb.KV_Watch_FullMethodName, kvpb.KV_Watches_FullMethodName:
 		return nil
 	}
 	return &q.unary

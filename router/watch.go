@@ -48,6 +48,23 @@ func (s *server) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, char
 	case err := <-taken:
 		return err
 	case <-time.After(s.config.ScanSendTimeout):
-		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "watch canceled because the client read none of the state for %v: watch again", s.config.ScanSendTimeout)
+		return watch.UnreadState(s.config.ScanSendTimeout)
 	}
 }
+
+// Watches runs the watches that the client starts, until it ends the call.
+func (s *server) Watches(stream grpc.BidiStreamingServer[kvpb.WatchesRequest, kvpb.WatchesResponse]) error {
+	return s.watches.Serve(stream.Context(), watch.Stream{
+		Receive: stream.Recv, Budget: s.responses.budget, StateTimeout: s.config.ScanSendTimeout,
+		Send: func(message []byte, charged int) error {
+			return stream.SendMsg(vtcodec.Charge(encoded(message), s.responses.budget, charged))
+		},
+	})
+}
+
+// encoded is a message that the codec only has to copy.
+type encoded []byte
+
+func (e encoded) SizeVT() int { return len(e) }
+
+func (e encoded) MarshalToSizedBufferVT(to []byte) (int, error) { return copy(to, e), nil }

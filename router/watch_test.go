@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -25,8 +24,10 @@ import (
 
 // watching is a gRPC watch that fails its test if a key's versions do not grow.
 type watching struct {
-	t        *testing.T
-	stream   grpc.ServerStreamingClient[kvpb.WatchResponse]
+	t      *testing.T
+	stream interface {
+		Recv() (*kvpb.WatchResponse, error)
+	}
 	cancel   context.CancelFunc
 	token    []byte
 	changes  []*kvpb.Change
@@ -37,11 +38,17 @@ func (h *fixture) beginWatch(ctx context.Context, t *testing.T, r *kvpb.WatchReq
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	t.Cleanup(cancel)
+	w := &watching{t: t, cancel: cancel, versions: map[string]uint64{}}
+	if strings.HasPrefix(t.Name(), onSharedStream) {
+		w.stream = h.openShared(ctx, t, &kvpb.WatchControl{Id: 1, Start: r})
+		return w
+	}
 	stream, err := h.kv.Watch(ctx, r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &watching{t: t, stream: stream, cancel: cancel, versions: map[string]uint64{}}
+	w.stream = stream
+	return w
 }
 
 // watch returns a watch that has sent its first token.

@@ -5594,6 +5594,228 @@ func (x *WatchResponse) GetStateComplete() bool {
 	return false
 }
 
+type WatchesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Controls      []*WatchControl        `protobuf:"bytes,1,rep,name=controls,proto3" json:"controls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchesRequest) Reset() {
+	*x = WatchesRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchesRequest) ProtoMessage() {}
+
+func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
+func (*WatchesRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *WatchesRequest) GetControls() []*WatchControl {
+	if x != nil {
+		return x.Controls
+	}
+	return nil
+}
+
+// WatchControl starts, acknowledges or ends one watch of a stream.
+type WatchControl struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client chooses it at the start: at least 1, and above those of the earlier watches.
+	Id    uint64        `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Start *WatchRequest `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	// The encoded size of the WatchResponse messages that the client has consumed since it last
+	// said so. A watch waits while 256 KiB of them are not acknowledged, and the others go on.
+	ReadBytes uint32 `protobuf:"varint,3,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	// Ends the watch without an answer. Messages that are on their way still arrive.
+	Cancel        bool `protobuf:"varint,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchControl) Reset() {
+	*x = WatchControl{}
+	mi := &file_kvpb_kv_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchControl) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchControl) ProtoMessage() {}
+
+func (x *WatchControl) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
+func (*WatchControl) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *WatchControl) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WatchControl) GetStart() *WatchRequest {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *WatchControl) GetReadBytes() uint32 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *WatchControl) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+type WatchesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      []*WatchMessage        `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchesResponse) Reset() {
+	*x = WatchesResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchesResponse) ProtoMessage() {}
+
+func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
+func (*WatchesResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *WatchesResponse) GetMessages() []*WatchMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+// WatchMessage has the next response of one watch, or the error that has ended it.
+type WatchMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Response      *WatchResponse         `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"`
+	End           *ErrorDetail           `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchMessage) Reset() {
+	*x = WatchMessage{}
+	mi := &file_kvpb_kv_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchMessage) ProtoMessage() {}
+
+func (x *WatchMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
+func (*WatchMessage) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *WatchMessage) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WatchMessage) GetResponse() *WatchResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *WatchMessage) GetEnd() *ErrorDetail {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // Change is a new record for a key, or its removal.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5615,7 +5837,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +5849,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +5862,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -5711,7 +5933,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5945,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5958,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -5772,7 +5994,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5784,7 +6006,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5797,7 +6019,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -5848,7 +6070,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +6082,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +6095,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -5905,7 +6127,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6139,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6152,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 type CreateCutResponse struct {
@@ -5947,7 +6169,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6181,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6194,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -6008,7 +6230,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6242,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6255,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -6059,7 +6281,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6293,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6306,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -6102,7 +6324,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6114,7 +6336,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6127,7 +6349,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 // CutToken is the content of a cut's token, which is opaque to clients.
@@ -6143,7 +6365,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6377,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6390,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -6206,7 +6428,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6218,7 +6440,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6231,7 +6453,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -6273,7 +6495,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6507,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6520,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -6329,7 +6551,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6341,7 +6563,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6354,7 +6576,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -6391,7 +6613,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +6625,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +6638,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -6459,7 +6681,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6693,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6706,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -6526,7 +6748,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6538,7 +6760,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6551,7 +6773,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -6614,7 +6836,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6848,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6861,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Request) GetId() uint64 {
@@ -7090,7 +7312,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7324,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7337,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Response) GetId() uint64 {
@@ -7527,7 +7749,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7539,7 +7761,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7552,7 +7774,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -7571,7 +7793,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7583,7 +7805,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7596,7 +7818,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -7620,7 +7842,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7854,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7867,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -7702,7 +7924,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7714,7 +7936,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7727,7 +7949,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -7827,7 +8049,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7839,7 +8061,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7852,7 +8074,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -8259,7 +8481,21 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x15.miruvor.kv.v1.ChangeR\achanges\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12!\n" +
 	"\fstate_begins\x18\x03 \x01(\bR\vstateBegins\x12%\n" +
-	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\"\x90\x02\n" +
+	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\"I\n" +
+	"\x0eWatchesRequest\x127\n" +
+	"\bcontrols\x18\x01 \x03(\v2\x1b.miruvor.kv.v1.WatchControlR\bcontrols\"\x88\x01\n" +
+	"\fWatchControl\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
+	"\x05start\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.WatchRequestR\x05start\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\x03 \x01(\rR\treadBytes\x12\x16\n" +
+	"\x06cancel\x18\x04 \x01(\bR\x06cancel\"J\n" +
+	"\x0fWatchesResponse\x127\n" +
+	"\bmessages\x18\x01 \x03(\v2\x1b.miruvor.kv.v1.WatchMessageR\bmessages\"\x86\x01\n" +
+	"\fWatchMessage\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x128\n" +
+	"\bresponse\x18\x02 \x01(\v2\x1c.miruvor.kv.v1.WatchResponseR\bresponse\x12,\n" +
+	"\x03end\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x03end\"\x90\x02\n" +
 	"\x06Change\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -8502,8 +8738,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xbd\n" +
-	"\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8b\v\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -8519,7 +8754,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x03Txn\x12\x19.miruvor.kv.v1.TxnRequest\x1a\x1a.miruvor.kv.v1.TxnResponse\x12A\n" +
 	"\x04Scan\x12\x1a.miruvor.kv.v1.ScanRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12V\n" +
 	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12D\n" +
-	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12N\n" +
+	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12L\n" +
+	"\aWatches\x12\x1d.miruvor.kv.v1.WatchesRequest\x1a\x1e.miruvor.kv.v1.WatchesResponse(\x010\x01\x12N\n" +
 	"\tCreateCut\x12\x1f.miruvor.kv.v1.CreateCutRequest\x1a .miruvor.kv.v1.CreateCutResponse\x12G\n" +
 	"\aScanCut\x12\x1d.miruvor.kv.v1.ScanCutRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12Q\n" +
 	"\n" +
@@ -8541,7 +8777,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
 	(ChangeKind)(0),                // 1: miruvor.kv.v1.ChangeKind
@@ -8616,32 +8852,36 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*DeletePageResponse)(nil),     // 70: miruvor.kv.v1.DeletePageResponse
 	(*WatchRequest)(nil),           // 71: miruvor.kv.v1.WatchRequest
 	(*WatchResponse)(nil),          // 72: miruvor.kv.v1.WatchResponse
-	(*Change)(nil),                 // 73: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 74: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 75: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 76: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 77: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 78: miruvor.kv.v1.CreateCutResponse
-	(*ScanCutRequest)(nil),         // 79: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 80: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 81: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 82: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 83: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 84: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 85: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 86: miruvor.kv.v1.PinPageRequest
-	(*Session)(nil),                // 87: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 88: miruvor.kv.v1.Target
-	(*Request)(nil),                // 89: miruvor.kv.v1.Request
-	(*Response)(nil),               // 90: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 91: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 92: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 93: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 94: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 95: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 96: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 97: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 98: miruvor.meta.v1.Peer
+	(*WatchesRequest)(nil),         // 73: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 74: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 75: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 76: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 77: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 78: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 79: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 80: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 81: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 82: miruvor.kv.v1.CreateCutResponse
+	(*ScanCutRequest)(nil),         // 83: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 84: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 85: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 86: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 87: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 88: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 89: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 90: miruvor.kv.v1.PinPageRequest
+	(*Session)(nil),                // 91: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 92: miruvor.kv.v1.Target
+	(*Request)(nil),                // 93: miruvor.kv.v1.Request
+	(*Response)(nil),               // 94: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 95: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 96: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 97: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 98: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 99: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 100: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 101: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 102: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	8,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
@@ -8665,7 +8905,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	8,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	28,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	11,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	94,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	98,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	6,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	7,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	9,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -8677,7 +8917,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	22,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	24,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	29,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	94,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	98,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	15,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	17,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -8694,7 +8934,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	35,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	36,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	36,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	94,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	98,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	11,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	32,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	38,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -8713,7 +8953,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	48,  // 66: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	48,  // 67: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	42,  // 68: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	87,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	91,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	52,  // 70: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	57,  // 71: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	45,  // 72: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -8725,126 +8965,133 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	42,  // 78: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	8,   // 79: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	9,   // 80: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	87,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	91,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	8,   // 82: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	9,   // 83: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	73,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	1,   // 85: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	2,   // 86: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	74,  // 87: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	96,  // 88: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	74,  // 89: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	63,  // 90: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	83,  // 91: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	96,  // 92: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	3,   // 93: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	67,  // 94: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	97,  // 95: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	88,  // 96: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	10,  // 97: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	12,  // 98: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	14,  // 99: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	16,  // 100: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	67,  // 101: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	18,  // 102: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	20,  // 103: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	22,  // 104: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	24,  // 105: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	33,  // 106: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	69,  // 107: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	29,  // 108: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	37,  // 109: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	75,  // 110: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	40,  // 111: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	46,  // 112: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	49,  // 113: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	53,  // 114: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	50,  // 115: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	55,  // 116: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	58,  // 117: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	60,  // 118: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	84,  // 119: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	86,  // 120: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	87,  // 121: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	94,  // 122: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	11,  // 123: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	13,  // 124: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	15,  // 125: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	17,  // 126: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	68,  // 127: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	19,  // 128: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	21,  // 129: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	23,  // 130: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	25,  // 131: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	34,  // 132: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	70,  // 133: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	30,  // 134: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	39,  // 135: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	76,  // 136: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	41,  // 137: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	47,  // 138: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	51,  // 139: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	54,  // 140: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	51,  // 141: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	56,  // 142: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	59,  // 143: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	61,  // 144: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	85,  // 145: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	68,  // 146: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	89,  // 147: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	90,  // 148: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	4,   // 149: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	5,   // 150: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	93,  // 151: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	97,  // 152: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	95,  // 153: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	57,  // 154: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	96,  // 155: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	97,  // 156: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	98,  // 157: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	10,  // 158: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	12,  // 159: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	14,  // 160: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	16,  // 161: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	18,  // 162: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	20,  // 163: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	22,  // 164: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	24,  // 165: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	26,  // 166: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	33,  // 167: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	37,  // 168: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	63,  // 169: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	65,  // 170: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	71,  // 171: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	77,  // 172: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	79,  // 173: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	80,  // 174: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	91,  // 175: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	91,  // 176: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	11,  // 177: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	13,  // 178: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	15,  // 179: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	17,  // 180: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	19,  // 181: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	21,  // 182: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	23,  // 183: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	25,  // 184: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	27,  // 185: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	34,  // 186: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	39,  // 187: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	64,  // 188: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	66,  // 189: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	72,  // 190: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	78,  // 191: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	64,  // 192: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	81,  // 193: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	92,  // 194: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	92,  // 195: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	177, // [177:196] is the sub-list for method output_type
-	158, // [158:177] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	77,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	74,  // 85: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	71,  // 86: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	76,  // 87: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	72,  // 88: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	98,  // 89: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	1,   // 90: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	2,   // 91: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	78,  // 92: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	100, // 93: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	78,  // 94: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	63,  // 95: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	87,  // 96: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	100, // 97: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	3,   // 98: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	67,  // 99: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	101, // 100: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	92,  // 101: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	10,  // 102: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	12,  // 103: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	14,  // 104: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	16,  // 105: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	67,  // 106: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	18,  // 107: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	20,  // 108: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	22,  // 109: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	24,  // 110: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	33,  // 111: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	69,  // 112: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	29,  // 113: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	37,  // 114: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	79,  // 115: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	40,  // 116: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	46,  // 117: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	49,  // 118: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	53,  // 119: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	50,  // 120: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	55,  // 121: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	58,  // 122: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	60,  // 123: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	88,  // 124: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	90,  // 125: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	91,  // 126: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	98,  // 127: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	11,  // 128: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	13,  // 129: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	15,  // 130: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	17,  // 131: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	68,  // 132: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	19,  // 133: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	21,  // 134: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	23,  // 135: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	25,  // 136: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	34,  // 137: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	70,  // 138: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	30,  // 139: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	39,  // 140: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	80,  // 141: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	41,  // 142: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	47,  // 143: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	51,  // 144: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	54,  // 145: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	51,  // 146: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	56,  // 147: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	59,  // 148: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	61,  // 149: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	89,  // 150: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	68,  // 151: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	93,  // 152: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	94,  // 153: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	4,   // 154: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	5,   // 155: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	97,  // 156: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	101, // 157: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	99,  // 158: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	57,  // 159: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	100, // 160: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	101, // 161: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	102, // 162: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	10,  // 163: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	12,  // 164: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	14,  // 165: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	16,  // 166: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	18,  // 167: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	20,  // 168: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	22,  // 169: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	24,  // 170: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	26,  // 171: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	33,  // 172: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	37,  // 173: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	63,  // 174: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	65,  // 175: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	71,  // 176: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	73,  // 177: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	81,  // 178: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	83,  // 179: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	84,  // 180: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	95,  // 181: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	95,  // 182: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	11,  // 183: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	13,  // 184: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	15,  // 185: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	17,  // 186: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	19,  // 187: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	21,  // 188: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	23,  // 189: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	25,  // 190: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	27,  // 191: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	34,  // 192: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	39,  // 193: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	64,  // 194: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	66,  // 195: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	72,  // 196: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	75,  // 197: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	82,  // 198: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	64,  // 199: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	85,  // 200: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	96,  // 201: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	96,  // 202: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	183, // [183:203] is the sub-list for method output_type
+	163, // [163:183] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -8898,7 +9145,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[83].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[87].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -8924,7 +9171,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_CutStep)(nil),
 		(*Request_PinPage)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[84].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[88].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -8957,7 +9204,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   90,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -35,6 +35,7 @@ const (
 	KV_Scan_FullMethodName           = "/miruvor.kv.v1.KV/Scan"
 	KV_DeleteRange_FullMethodName    = "/miruvor.kv.v1.KV/DeleteRange"
 	KV_Watch_FullMethodName          = "/miruvor.kv.v1.KV/Watch"
+	KV_Watches_FullMethodName        = "/miruvor.kv.v1.KV/Watches"
 	KV_CreateCut_FullMethodName      = "/miruvor.kv.v1.KV/CreateCut"
 	KV_ScanCut_FullMethodName        = "/miruvor.kv.v1.KV/ScanCut"
 	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
@@ -74,6 +75,9 @@ type KVClient interface {
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
 	// until the call ends. Needs feature level 5.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
+	// Carries many watches on one stream, which costs the router much less than a call for each.
+	// The watches end with the stream. Needs feature level 5.
+	Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchesRequest, WatchesResponse], error)
 	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
 	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error)
@@ -261,6 +265,19 @@ func (c *kVClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.Cal
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
+func (c *kVClient) Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchesRequest, WatchesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[3], KV_Watches_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchesRequest, WatchesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_WatchesClient = grpc.BidiStreamingClient[WatchesRequest, WatchesResponse]
+
 func (c *kVClient) CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateCutResponse)
@@ -273,7 +290,7 @@ func (c *kVClient) CreateCut(ctx context.Context, in *CreateCutRequest, opts ...
 
 func (c *kVClient) ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[3], KV_ScanCut_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[4], KV_ScanCut_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -302,7 +319,7 @@ func (c *kVClient) ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts .
 
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[4], KV_Stream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -346,6 +363,9 @@ type KVServer interface {
 	// Sends every change of a key, a prefix or a range, each key's in order and without a gap,
 	// until the call ends. Needs feature level 5.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
+	// Carries many watches on one stream, which costs the router much less than a call for each.
+	// The watches end with the stream. Needs feature level 5.
+	Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error
 	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
 	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error)
@@ -407,6 +427,9 @@ func (UnimplementedKVServer) DeleteRange(*DeleteRangeRequest, grpc.ServerStreami
 }
 func (UnimplementedKVServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedKVServer) Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error {
+	return status.Error(codes.Unimplemented, "method Watches not implemented")
 }
 func (UnimplementedKVServer) CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateCut not implemented")
@@ -672,6 +695,13 @@ func _KV_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
+func _KV_Watches_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(KVServer).Watches(&grpc.GenericServerStream[WatchesRequest, WatchesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_WatchesServer = grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]
+
 func _KV_CreateCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateCutRequest)
 	if err := dec(in); err != nil {
@@ -801,6 +831,12 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Watch",
 			Handler:       _KV_Watch_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Watches",
+			Handler:       _KV_Watches_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "ScanCut",

@@ -24,7 +24,7 @@ type endpoint struct {
 	conn   *grpc.ClientConn
 	stream *callstream.Stream
 
-	watches watchConnections
+	watches watchStreams
 }
 
 func newEndpoint(addr string, o Options) (*endpoint, error) {
@@ -47,7 +47,7 @@ func newEndpoint(addr string, o Options) (*endpoint, error) {
 		return nil, err
 	}
 	plain := o.Credentials.Info().SecurityProtocol == "insecure"
-	return &endpoint{addr: addr, plain: plain, conn: conn, stream: stream, watches: watchConnections{dial: newConn}}, nil
+	return &endpoint{addr: addr, plain: plain, conn: conn, stream: stream, watches: watchStreams{dial: newConn}}, nil
 }
 
 // ping waits for a response from the router, unless waiting cannot help. It does not check

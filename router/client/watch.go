@@ -110,19 +110,13 @@ type watcher struct {
 // run reads from one router until an error, or until yield returns false.
 func (s *watcher) run(ctx context.Context) error {
 	s.router = s.client.pick(s.router)
-	conn, release, err := s.router.watches.acquire()
+	subscription, err := s.router.watches.subscribe(s.request)
 	if err != nil {
 		return err
 	}
-	defer release()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := kvpb.NewKVClient(conn).Watch(ctx, s.request)
-	if err != nil {
-		return err
-	}
+	defer subscription.close()
 	for {
-		m, err := stream.Recv()
+		m, err := subscription.receive(ctx)
 		if err != nil {
 			return err
 		}
@@ -248,17 +242,10 @@ func explainWatch(ctx context.Context, err error) *Error {
 		return explain(ctx, err)
 	case errors.Is(err, callstream.ErrClosed):
 		return failure(err, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
-	case code == codes.DeadlineExceeded && hasPassed(ctx):
-		return failure(context.DeadlineExceeded, kvpb.Reason_REASON_DEADLINE, "the context ended during the call")
 	case code == codes.Unimplemented:
 		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
 	case code == codes.Unauthenticated, code == codes.PermissionDenied:
 		return explain(ctx, err)
 	}
 	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
-}
-
-func hasPassed(ctx context.Context) bool {
-	deadline, ok := ctx.Deadline()
-	return ok && time.Until(deadline) <= 0
 }

@@ -1,13 +1,15 @@
 // Package watch sends the changes of keys to their watchers (docs/internals/watch.md).
 //
-// Hub.Watch is the one entry, for the gRPC and HTTP listeners and for any other part of a router
+// Hub.Watch runs one watch, for the gRPC and HTTP listeners and for any other part of a router
 // that must learn of changes. With a guard.Trusted context it needs no rights and uses no quota.
+// Hub.Serve runs many on one stream.
 //
 //	store ─ page ─> cursor ─ index ─> the queues of matching watches ─> Sink
 //	                  └─> ring <─ watches that are behind
 //
 // A cursor follows one range of hashes for all watches, on a goroutine of its own. A watch runs on
-// its caller's goroutine. Locks are taken in this order: Hub.mu, cursor.mu, index.mu, watch.mu.
+// its caller's goroutine, or on that of its stream. Locks are taken in this order: Hub.mu,
+// cursor.mu, index.mu, watch.mu, shared.mu.
 //
 //	to change                                     edit
 //	which keys a request selects                  selection.go
@@ -15,6 +17,7 @@
 //	queues; catching up; when a token is sent     watch.go, parts.go
 //	messages, their memory; large values          deliver.go; event.go
 //	following a shard; the pages that are kept    cursor.go; ring.go
+//	many watches on one stream                    shared.go, shared_member.go, shared_batch.go
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go
 //	the format of a token; a metric               token.go; metrics.go

@@ -24,7 +24,7 @@ type Sink struct {
 	Send func(m *kvpb.WatchResponse, charged int) error
 }
 
-// watch is one call of Hub.Watch.
+// watch is one call of Hub.Watch, or a member of a stream of Hub.Serve.
 //
 // Each turn takes the queue together with the positions that it leads to, under one lock. A token
 // therefore resumes exactly after the changes that were sent before it (F10).
@@ -33,7 +33,8 @@ type watch struct {
 	selection selection
 	keysOnly  bool
 	wake      chan struct{}
-	slot      int // in its list of the index, which guards it
+	member    *member // nil unless it is on a shared stream
+	slot      int     // in its list of the index, which guards it
 
 	mu          sync.Mutex
 	parts       []*part // ascending; only the watch's goroutine replaces them
@@ -44,7 +45,7 @@ type watch struct {
 	tokenDue    bool
 	err         error // ends it
 
-	// Owned by the watch's goroutine.
+	// Owned by the goroutine that runs the watch's turns.
 	ctx      context.Context
 	caller   *guard.Caller
 	reading  guard.Reading
@@ -54,6 +55,8 @@ type watch struct {
 	turn     int
 	spare    []*event
 	message  kvpb.WatchResponse
+	// ignoreContext stops the end of ctx from failing the watch.
+	ignoreContext func() bool
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
 	tokenBuffer             []byte
@@ -74,30 +77,35 @@ const (
 // Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
 // carry a guard.Caller. After a message with a token, no later write is missed.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
-	selected, d := selectionOf(r)
+	w, d := h.open(ctx, r, sink, nil)
 	if d != nil {
 		return kvpb.Error(d)
 	}
+	err := w.start(r)
+	for err == nil {
+		if err = w.turns(); err == nil {
+			<-w.wake
+		}
+	}
+	return w.close(err)
+}
+
+// open admits a watch, which must be closed. It does not wait.
+func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, m *member) (*watch, *kvpb.ErrorDetail) {
+	selected, d := selectionOf(r)
+	if d != nil {
+		return nil, d
+	}
 	w := &watch{
-		hub: h, selection: selected, keysOnly: r.KeysOnly, wake: make(chan struct{}, 1), tokenDue: true,
+		hub: h, selection: selected, keysOnly: r.KeysOnly, wake: make(chan struct{}, 1), member: m, tokenDue: true,
 		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
 	}
 	w.reading = w.caller.Reading("watch", selected.span)
 	if d := w.admit(r); d != nil {
-		return kvpb.Error(d)
+		return nil, d
 	}
-	defer w.close()
-	defer context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })()
-
-	err := w.start(r)
-	if err == nil {
-		err = w.run()
-	}
-	if ctx.Err() != nil {
-		err = ctx.Err()
-	}
-	h.metrics.end(err)
-	return err
+	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
+	return w, nil
 }
 
 func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
@@ -122,7 +130,13 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router has %d watches, its maximum: close some, ask another router, or raise --max-watches", c.MaxWatches)
 }
 
-func (w *watch) close() {
+// close ends a watch that has failed with err, and returns the error for its client.
+func (w *watch) close(err error) error {
+	w.ignoreContext()
+	if w.ctx.Err() != nil {
+		err = w.ctx.Err()
+	}
+	w.hub.metrics.end(err)
 	w.hub.index.remove(w)
 	if w.tokenTimer != nil {
 		w.tokenTimer.Stop()
@@ -131,50 +145,77 @@ func (w *watch) close() {
 	defer w.mu.Unlock()
 	w.unbind(w.parts)
 	w.queue = nil
+	return err
 }
 
-func (w *watch) run() error {
+// turns catches up and sends, until there is nothing to do before the next notify.
+func (w *watch) turns() error {
 	for {
 		more, d := w.catchUp(maxReplayBytes)
 		if d != nil {
 			return kvpb.Error(d)
 		}
-		if err := w.flush(); err != nil {
+		if err := w.flush(); err != nil || !more {
 			return err
 		}
-		if !more {
-			<-w.wake
-		}
 	}
+}
+
+// delivery is what one turn sends.
+type delivery struct {
+	at     time.Time
+	events []*event
+	token  []byte
+	ending error // follows them
 }
 
 // flush sends what is queued, and a token if one is due.
 func (w *watch) flush() error {
 	now := time.Now()
 	w.mu.Lock()
-	ending := w.err
-	if ending != nil && kvpb.DetailOf(ending).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
-		w.mu.Unlock()
-		return ending
+	due := w.take(now)
+	w.mu.Unlock()
+	return w.deliver(due)
+}
+
+// take needs mu.
+func (w *watch) take(now time.Time) delivery {
+	due := delivery{at: now, ending: w.err}
+	if w.err != nil && kvpb.DetailOf(w.err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+		return due
 	}
-	events := w.queue
+	due.events = w.queue
 	w.queue, w.queuedBytes = w.spare, 0
-	var token []byte
-	if w.wantsToken(len(events) > 0, now) {
-		token = w.token()
+	if w.wantsToken(len(due.events) > 0, now) {
+		due.token = w.token()
 		w.tokenDue = false
 	}
-	w.mu.Unlock()
+	return due
+}
 
-	if len(events) > 0 || token != nil {
-		if err := w.sendEvents(events, token); err != nil {
+// takeSmall takes a delivery if it is all there is to do, and waits for no value, memory or quota.
+func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
+	if w.caller.Metered() {
+		return due, false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.behind > 0 || w.queuedBytes > freeMessageBytes || slices.ContainsFunc(w.queue, func(e *event) bool { return e.large != nil }) {
+		return due, false
+	}
+	return w.take(now), true
+}
+
+func (w *watch) deliver(due delivery) error {
+	if len(due.events) > 0 || due.token != nil {
+		if err := w.sendEvents(due.events, due.token); err != nil {
 			return err
 		}
-		w.scheduleToken(token != nil, now)
+		w.scheduleToken(due.token != nil, due.at)
 	}
-	clear(events)
-	w.spare = events[:0]
-	return ending
+	clear(due.events)
+	w.spare = due.events[:0]
+	return due.ending
 }
 
 // wantsToken needs mu.
@@ -234,9 +275,23 @@ func (w *watch) failure() error {
 	return w.err
 }
 
+// notify asks for another turn.
 func (w *watch) notify() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
+	}
+	if w.member != nil {
+		w.member.wake()
+	}
+}
+
+// takeWake reports whether notify was called since the last time.
+func (w *watch) takeWake() bool {
+	select {
+	case <-w.wake:
+		return true
+	default:
+		return false
 	}
 }

@@ -137,6 +137,12 @@ func (c *connections) grpcCalls() (calls []guardedCall) {
 	})
 	if s := c.stream; s != nil {
 		add("stream Get", "r", func(k []byte) error { _, _, err := s.Get(ctx, k, client.Stale(time.Minute)); return err })
+		add("stream Watch", "r", func(k []byte) error {
+			for _, err := range s.Watch(ctx, client.Watch{Prefix: k}) {
+				return err
+			}
+			return nil
+		})
 		add("stream Put", "w", func(k []byte) error { return errorOf(s.Put(ctx, k, nil)) })
 		add("stream Put if absent", "rw", func(k []byte) error { return errorOf(s.Put(ctx, k, nil, client.IfAbsent())) })
 		add("stream BatchWrite", "w", func(k []byte) error { return errorOf(s.BatchWrite(ctx, client.PutOp(first, nil), client.DeleteOp(k))) })

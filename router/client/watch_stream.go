@@ -1,0 +1,235 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// A request that the router's gRPC refuses would end all watches of the stream. No valid one is
+// larger than maxWatchRequestBytes, and maxControls of those fit a message.
+const (
+	maxWatchRequestBytes = 128 << 10
+	maxControls          = 32
+)
+
+// watchStreams carries all watches to one router on one stream, which lasts while it has watches.
+// It has a connection of its own, so no number of changes can make other calls wait.
+type watchStreams struct {
+	dial func() (*grpc.ClientConn, error)
+
+	// mu also guards the streams and their subscriptions.
+	mu      sync.Mutex
+	conn    *grpc.ClientConn // nil before the first watch
+	current *watchStream
+	closed  bool
+}
+
+// watchStream is one call of KV.Watches. A goroutine sends for it and another receives.
+type watchStream struct {
+	owner  *watchStreams
+	cancel context.CancelFunc
+	due    chan struct{} // there are controls
+
+	lastID        uint64
+	subscriptions map[uint64]*subscription
+	controls      []*kvpb.WatchControl
+}
+
+// subscription is one watch on a stream. The router sends it at most kvpb.WatchWindowBytes beyond
+// what it has acknowledged. That bounds the inbox, so a slow watch never holds up the stream.
+type subscription struct {
+	stream  *watchStream
+	id      uint64
+	arrived chan struct{}
+
+	inbox []*kvpb.WatchResponse
+	err   error // follows the inbox
+	read  int   // bytes that are not yet acknowledged
+}
+
+// subscribe starts a watch, which the caller must close.
+func (p *watchStreams) subscribe(r *kvpb.WatchRequest) (*subscription, error) {
+	if size := r.SizeVT(); size > maxWatchRequestBytes {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the keys and the token of the watch have %d bytes: check them", size)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current == nil {
+		if err := p.open(); err != nil {
+			return nil, err
+		}
+	}
+	s := p.current
+	s.lastID++
+	sub := &subscription{stream: s, id: s.lastID, arrived: make(chan struct{}, 1)}
+	s.subscriptions[sub.id] = sub
+	s.enqueue(&kvpb.WatchControl{Id: sub.id, Start: proto.CloneOf(r)})
+	return sub, nil
+}
+
+// open needs mu.
+func (p *watchStreams) open() (err error) {
+	if p.closed {
+		return callstream.ErrClosed
+	}
+	if p.conn == nil {
+		if p.conn, err = p.dial(); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &watchStream{owner: p, cancel: cancel, due: make(chan struct{}, 1), subscriptions: map[uint64]*subscription{}}
+	p.current = s
+	go func() { s.fail(s.receive(ctx, kvpb.NewKVClient(p.conn))) }()
+	return nil
+}
+
+func (p *watchStreams) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.closed = true
+	if p.conn != nil {
+		_ = p.conn.Close() // it fails only if closed already
+	}
+}
+
+// enqueue needs mu.
+func (s *watchStream) enqueue(c *kvpb.WatchControl) {
+	s.controls = append(s.controls, c)
+	notify(s.due)
+}
+
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+type watchWire = grpc.BidiStreamingClient[kvpb.WatchesRequest, kvpb.WatchesResponse]
+
+func (s *watchStream) receive(ctx context.Context, kv kvpb.KVClient) error {
+	wire, err := kv.Watches(ctx)
+	if err != nil {
+		return err
+	}
+	go s.send(ctx, wire)
+	for {
+		response, err := wire.Recv()
+		if err != nil {
+			return err
+		}
+		s.dispatch(response.Messages)
+	}
+}
+
+// send leaves its errors to receive, which gets their cause.
+func (s *watchStream) send(ctx context.Context, wire watchWire) {
+	for {
+		select {
+		case <-s.due:
+		case <-ctx.Done():
+			return
+		}
+		s.owner.mu.Lock()
+		controls := s.controls
+		s.controls = nil
+		s.owner.mu.Unlock()
+		for some := range slices.Chunk(controls, maxControls) {
+			if wire.Send(&kvpb.WatchesRequest{Controls: some}) != nil {
+				return
+			}
+		}
+	}
+}
+
+func (s *watchStream) dispatch(messages []*kvpb.WatchMessage) {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	for _, m := range messages {
+		sub := s.subscriptions[m.Id]
+		if sub == nil { // it is closed
+			continue
+		}
+		if m.Response != nil {
+			sub.inbox = append(sub.inbox, m.Response)
+		}
+		if m.End != nil {
+			sub.err = kvpb.Error(m.End)
+		}
+		notify(sub.arrived)
+	}
+}
+
+// fail ends all watches of the stream.
+func (s *watchStream) fail(err error) {
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	s.retire()
+	for _, sub := range s.subscriptions {
+		if sub.err == nil {
+			sub.err = err
+		}
+		notify(sub.arrived)
+	}
+}
+
+// retire needs mu.
+func (s *watchStream) retire() {
+	s.cancel()
+	if s.owner.current == s {
+		s.owner.current = nil
+	}
+}
+
+// receive returns the next message of the watch, or why there is none.
+func (sub *subscription) receive(ctx context.Context) (*kvpb.WatchResponse, error) {
+	for ctx.Err() == nil {
+		if m, err := sub.take(); m != nil || err != nil {
+			return m, err
+		}
+		select {
+		case <-sub.arrived:
+		case <-ctx.Done():
+		}
+	}
+	return nil, ctx.Err()
+}
+
+func (sub *subscription) take() (*kvpb.WatchResponse, error) {
+	s := sub.stream
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	if len(sub.inbox) == 0 {
+		return nil, sub.err
+	}
+	m := sub.inbox[0]
+	sub.inbox[0] = nil
+	sub.inbox = sub.inbox[1:]
+	sub.read += m.SizeVT()
+	if sub.read >= kvpb.WatchWindowBytes/2 {
+		s.enqueue(&kvpb.WatchControl{Id: sub.id, ReadBytes: uint32(sub.read)})
+		sub.read = 0
+	}
+	return m, nil
+}
+
+func (sub *subscription) close() {
+	s := sub.stream
+	s.owner.mu.Lock()
+	defer s.owner.mu.Unlock()
+	delete(s.subscriptions, sub.id)
+	switch {
+	case len(s.subscriptions) == 0:
+		s.retire()
+	case sub.err == nil:
+		s.enqueue(&kvpb.WatchControl{Id: sub.id, Cancel: true})
+	}
+}

@@ -1,0 +1,188 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Stream is the transport of Hub.Serve.
+type Stream struct {
+	// Receive returns the client's next message. It must return once Serve has.
+	Receive func() (*kvpb.WatchesRequest, error)
+	// Send sends an encoded kvpb.WatchesResponse, which it must not keep. It may block. It must
+	// release the charged bytes of Budget.
+	Send   func(encoded []byte, charged int) error
+	Budget *budget.Budget
+	// StateTimeout bounds the wait for a client that does not read the state of a watch.
+	StateTimeout time.Duration
+}
+
+// shared serves the watches of one stream (F19).
+//
+// A goroutine and a gRPC message for each watch would cost several times what its change does. So
+// a watch with nothing to do has no goroutine, and the stream's own sends the changes of all
+// watches together. That one never waits for a single watch: whatever may take time, such as the
+// state, catching up or a large value, runs on a goroutine that lasts until the watch is idle again.
+type shared struct {
+	hub    *Hub
+	stream Stream
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	// work tells run that a member is ready or gone, or that the batch has messages.
+	work  chan struct{}
+	batch batch
+
+	mu      sync.Mutex
+	members map[uint64]*member
+	ready   []*member
+	closed  bool // no member may join
+}
+
+// Serve runs the watches that a client starts on a stream, until ctx ends, the client closes the
+// stream or the hub stops. ctx must carry a guard.Caller.
+func (h *Hub) Serve(ctx context.Context, stream Stream) error {
+	s := &shared{hub: h, stream: stream, work: make(chan struct{}, 1), members: map[uint64]*member{}}
+	s.ctx, s.end = context.WithCancelCause(ctx)
+	defer context.AfterFunc(s.ctx, s.signal)()
+	defer context.AfterFunc(h.running, s.signal)()
+	go func() { s.end(s.receive()) }()
+
+	s.run()
+	s.end(kvpb.Error(shuttingDown()))
+	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
+// run goes on after an error until all members have ended, because it also runs their last turns.
+func (s *shared) run() {
+	var ready []*member
+	for done := false; !done; {
+		<-s.work
+		s.mu.Lock()
+		ready, s.ready = s.ready, ready[:0]
+		s.closed = s.ctx.Err() != nil || s.hub.running.Err() != nil
+		done = s.closed && len(s.members) == 0
+		s.mu.Unlock()
+
+		now := time.Now()
+		for _, m := range ready {
+			m.resume(now)
+			if s.batch.isFull() {
+				s.send()
+				now = time.Now()
+			}
+		}
+		clear(ready)
+		s.send()
+	}
+}
+
+func (s *shared) send() {
+	for _, c := range s.batch.take() {
+		if s.ctx.Err() != nil {
+			s.stream.Budget.Release(c.charged)
+		} else if err := s.stream.Send(*c.encoded, c.charged); err != nil {
+			s.end(err)
+		}
+		recycle(c.encoded)
+	}
+}
+
+func (s *shared) signal() {
+	select {
+	case s.work <- struct{}{}:
+	default:
+	}
+}
+
+// receive obeys the client until there is an error.
+func (s *shared) receive() error {
+	var lastID uint64
+	for {
+		request, err := s.stream.Receive()
+		if err != nil {
+			return err
+		}
+		for _, c := range request.Controls {
+			if c.Start == nil {
+				s.control(c)
+				continue
+			}
+			if c.Id <= lastID {
+				return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a watch has the id %d, after %d: number the watches of a stream upwards from 1", c.Id, lastID)
+			}
+			lastID = c.Id
+			if err := s.start(c.Id, c.Start); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// control ignores a watch that has ended, because the client may not know that yet.
+func (s *shared) control(c *kvpb.WatchControl) {
+	s.mu.Lock()
+	m := s.members[c.Id]
+	s.mu.Unlock()
+	switch {
+	case m == nil:
+	case c.Cancel:
+		m.cancel()
+	default:
+		m.acknowledge(int64(c.ReadBytes))
+	}
+}
+
+// start waits for room in the batch, so that the refusals for a client that does not read are bounded.
+func (s *shared) start(id uint64, r *kvpb.WatchRequest) error {
+	if err := s.batch.awaitRoom(s.ctx); err != nil {
+		return err
+	}
+	m, d := newMember(s, id, r)
+	if d != nil {
+		s.batch.add(&kvpb.WatchMessage{Id: id, End: d}, 0)
+		s.signal()
+		return nil
+	}
+	if !s.join(m) {
+		m.end(kvpb.Error(shuttingDown()))
+		return nil
+	}
+	go m.begin(r)
+	return nil
+}
+
+func (s *shared) join(m *member) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.members[m.id] = m
+	}
+	return !s.closed
+}
+
+func (s *shared) leave(m *member) {
+	s.mu.Lock()
+	delete(s.members, m.id)
+	s.mu.Unlock()
+	s.signal()
+}
+
+// schedule hands a parked member to run.
+func (s *shared) schedule(m *member) {
+	s.mu.Lock()
+	s.ready = append(s.ready, m)
+	first := len(s.ready) == 1
+	s.mu.Unlock()
+	if first {
+		s.signal()
+	}
+}

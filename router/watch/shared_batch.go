@@ -1,0 +1,101 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// batchBytes fill a batch. That is one frame of HTTP/2.
+	batchBytes = 16 << 10
+	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
+	maxBatchBytes = 1 << 20
+	// messagesField is the number of WatchesResponse.messages.
+	messagesField = 1
+)
+
+// batch collects the messages of a stream. It encodes them at once, because a watch reuses its message.
+//
+// Those who wait for room all add a message when they get it. So the bound on what it holds is one
+// message for each watch, as if each had its own stream.
+type batch struct {
+	mu     sync.Mutex
+	chunks []chunk
+	bytes  int
+	room   chan struct{} // closed when the batch is empty again; nil without waiters
+}
+
+// chunk is an encoded kvpb.WatchesResponse, and the part of the budget that it holds.
+type chunk struct {
+	encoded *[]byte
+	charged int
+}
+
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+func recycle(encoded *[]byte) {
+	if cap(*encoded) <= 2*maxMessageBytes {
+		*encoded = (*encoded)[:0]
+		buffers.Put(encoded)
+	}
+}
+
+func (b *batch) add(m *kvpb.WatchMessage, charged int) {
+	size := m.SizeVT()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if n := len(b.chunks); n == 0 || len(*b.chunks[n-1].encoded)+size > maxBatchBytes {
+		b.chunks = append(b.chunks, chunk{encoded: buffers.Get().(*[]byte)})
+	}
+	last := &b.chunks[len(b.chunks)-1]
+	to := protowire.AppendTag(*last.encoded, messagesField, protowire.BytesType)
+	to = protowire.AppendVarint(to, uint64(size))
+	to = slices.Grow(to, size)[:len(to)+size]
+	_, _ = m.MarshalToSizedBufferVT(to) // generated code for these messages never fails
+	*last.encoded = to
+	last.charged += charged
+	b.bytes += size
+}
+
+// take empties the batch.
+func (b *batch) take() []chunk {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	chunks := b.chunks
+	b.chunks, b.bytes = nil, 0
+	if b.room != nil {
+		close(b.room)
+		b.room = nil
+	}
+	return chunks
+}
+
+func (b *batch) isFull() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes >= batchBytes
+}
+
+func (b *batch) awaitRoom(ctx context.Context) error {
+	b.mu.Lock()
+	if b.bytes < batchBytes {
+		b.mu.Unlock()
+		return nil
+	}
+	if b.room == nil {
+		b.room = make(chan struct{})
+	}
+	room := b.room
+	b.mu.Unlock()
+	select {
+	case <-room:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,152 @@
+package watch
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// member is a watch on a shared stream.
+//
+// At any time it is parked, or scheduled, or has one owner that runs its turns: the stream's
+// goroutine or one of its own. The caller that clears parked schedules it.
+type member struct {
+	stream *shared
+	watch  *watch
+	id     uint64
+	cancel context.CancelFunc
+	parked atomic.Bool
+	// unread counts the bytes that were sent and that the client has not acknowledged.
+	unread       atomic.Int64
+	acknowledged chan struct{}
+
+	// The owner's.
+	onStream bool // the owner is the stream's goroutine, which must not wait
+	inState  bool
+}
+
+func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.ErrorDetail) {
+	m := &member{stream: s, id: id, acknowledged: make(chan struct{}, 1)}
+	ctx, cancel := context.WithCancel(s.ctx)
+	m.cancel = cancel
+	w, d := s.hub.open(ctx, r, Sink{Budget: s.stream.Budget, Copies: 1, Send: m.send}, m)
+	if d != nil {
+		cancel()
+		return nil, d
+	}
+	m.watch = w
+	return m, nil
+}
+
+func (m *member) begin(r *kvpb.WatchRequest) {
+	if err := m.watch.start(r); err != nil {
+		m.end(err)
+		return
+	}
+	m.work()
+}
+
+// work runs turns that may wait, until the watch is idle.
+func (m *member) work() {
+	if err := m.watch.turns(); err != nil {
+		m.end(err)
+		return
+	}
+	m.park()
+}
+
+// resume runs on the stream's goroutine. It sends a few small changes at once, and leaves anything
+// else to a goroutine.
+func (m *member) resume(now time.Time) {
+	w := m.watch
+	w.takeWake()
+	var due delivery
+	small := false
+	if m.unread.Load() < kvpb.WatchWindowBytes {
+		due, small = w.takeSmall(now)
+	}
+	if !small {
+		go m.work()
+		return
+	}
+	m.onStream = true
+	err := w.deliver(due)
+	m.onStream = false
+	if err != nil {
+		m.end(err)
+		return
+	}
+	m.park()
+}
+
+// park gives up the ownership. A notification that came before it found the member not parked.
+func (m *member) park() {
+	m.parked.Store(true)
+	if m.watch.takeWake() {
+		m.wake()
+	}
+}
+
+func (m *member) wake() {
+	if m.parked.CompareAndSwap(true, false) {
+		m.stream.schedule(m)
+	}
+}
+
+func (m *member) end(err error) {
+	if d := kvpb.DetailOf(m.watch.close(err)); d != nil {
+		m.stream.batch.add(&kvpb.WatchMessage{Id: m.id, End: d}, 0)
+	}
+	m.cancel()
+	m.stream.leave(m)
+}
+
+// send implements Sink.Send.
+func (m *member) send(r *kvpb.WatchResponse, charged int) error {
+	m.inState = (m.inState || r.StateBegins) && !r.StateComplete
+	s := m.stream
+	if !m.onStream {
+		if err := m.awaitRoom(); err != nil {
+			s.stream.Budget.Release(charged)
+			return err
+		}
+		defer s.signal()
+	}
+	m.unread.Add(int64(r.SizeVT()))
+	s.batch.add(&kvpb.WatchMessage{Id: m.id, Response: r}, charged)
+	return nil
+}
+
+// awaitRoom waits until the client has read enough of this watch, and of the stream. The state has
+// a timeout, because it holds the slot of a scan.
+func (m *member) awaitRoom() error {
+	ctx := m.watch.ctx
+	if timeout := m.stream.stream.StateTimeout; m.inState {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, UnreadState(timeout))
+		defer cancel()
+	}
+	for m.unread.Load() >= kvpb.WatchWindowBytes {
+		select {
+		case <-m.acknowledged:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return m.stream.batch.awaitRoom(ctx)
+}
+
+func (m *member) acknowledge(bytes int64) {
+	m.unread.Add(-bytes)
+	select {
+	case m.acknowledged <- struct{}{}:
+	default:
+	}
+}
+
+// UnreadState is the error of a watch whose client has read none of its state for that long.
+func UnreadState(timeout time.Duration) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "watch canceled because the client read none of the state for %v: watch again", timeout)
+}
