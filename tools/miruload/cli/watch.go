@@ -62,7 +62,7 @@ router, and the difference of the two clusters without a watch as the noise.`,
 		return recording.Run(ctx, c)
 	})
 	s := cmd.Flags()
-	s.IntSliceVar(&c.ValueBytes, "value-sizes", []int{4096, 1024, 100}, "sizes of the values in bytes, measured in this order")
+	s.IntSliceVar(&c.ValueBytes, "value-sizes", []int{4096, 1024, 100}, "size of the values in `bytes`; repeat it to measure several, in that order")
 	s.IntSliceVar(&c.Callers, "callers", []int{64, 256}, "numbers of concurrent clients")
 	s.IntVar(&c.Keys, "keys", 20_000, "keys that are written")
 	s.DurationVar(&c.Turn, "turn", 800*time.Millisecond, "time of load on one cluster in one round")
