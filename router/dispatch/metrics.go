@@ -59,6 +59,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 	}, []string{"call"})
 	for _, call := range request.Names() {
+		if isStep(call) {
+			continue
+		}
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), m.seconds.WithLabelValues(call)}
 	}
 	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, stages, m.seconds)

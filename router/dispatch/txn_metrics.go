@@ -1,6 +1,8 @@
 package dispatch
 
 import (
+	"strings"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -80,4 +82,9 @@ func (m *txnMetrics) recordResolver(cause resolveCause, r *transact.Resolver) {
 		outcome = "committed"
 	}
 	m.resolved.WithLabelValues(resolveCauseNames[cause], outcome).Inc()
+}
+
+// isStep reports whether requests of a name occur only as steps. Their transaction is counted instead.
+func isStep(call string) bool {
+	return strings.HasPrefix(call, "txn_") || call == "large_txn" || call == "fetch"
 }
