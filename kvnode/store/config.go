@@ -117,6 +117,9 @@ type Config struct {
 	AbandonedAfter, AnnounceEvery time.Duration
 	// MaxDrain bounds how long a shard refuses new parts for a split or a backup (X11): 1 s.
 	MaxDrain time.Duration
+	// CutWait bounds the time from a cut's drain to its pin, CutPause that for which it then holds
+	// writes back, PinLifetime that for which an unused pin is kept (B5): 2 s, 250 ms and 2 min.
+	CutWait, CutPause, PinLifetime time.Duration
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
 	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
@@ -163,6 +166,9 @@ func (c Config) withDefaults() Config {
 	c.AbandonedAfter = cmp.Or(c.AbandonedAfter, 3*time.Second)
 	c.AnnounceEvery = cmp.Or(c.AnnounceEvery, time.Second)
 	c.MaxDrain = cmp.Or(c.MaxDrain, time.Second)
+	c.CutWait = cmp.Or(c.CutWait, 2*time.Second)
+	c.CutPause = cmp.Or(c.CutPause, 250*time.Millisecond)
+	c.PinLifetime = cmp.Or(c.PinLifetime, 2*time.Minute)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
 	}

@@ -46,5 +46,6 @@
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go
+//	pauses and snapshots for backups                pin_cut.go; pin.go
 //	the store's own records                         local.go
 package store

@@ -42,6 +42,9 @@ type replicaHandle struct {
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.
 	peersConf uint64
+	// cut is nil unless it takes part in one. cutRestMs is when the next may begin, in the store's Elapsed.
+	cut       *cutAttempt
+	cutRestMs uint64
 	// nextTransferTick is the earliest next leadership transfer for a skewed clock.
 	nextTransferTick uint64
 

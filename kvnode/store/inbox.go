@@ -18,7 +18,7 @@ import (
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
-//	applier       applied, created, dropped, expiredFound, locksLoaded, snapshotInstalled, trimPlanned
+//	applier       applied, created, dropped, expiredFound, pinTaken, locksLoaded, snapshotInstalled, trimPlanned
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten

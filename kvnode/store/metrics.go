@@ -23,6 +23,7 @@ type metrics struct {
 
 	splits splitMetrics
 	feed   feedMetrics
+	pins   pinMetrics
 	txns   txnMetrics
 }
 

@@ -30,6 +30,7 @@ func (nullNetwork) Send(ident.StoreID, []transport.Envelope) int { return 0 }
 
 // singleStore leads all its shards and is run by a StepDriver.
 type singleStore struct {
+	closed bool // by the test
 	*Store
 	t        *testing.T
 	driver   StepDriver
@@ -67,7 +68,11 @@ func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...f
 		t.Fatal(err)
 	}
 	a := &singleStore{Store: s, t: t, driver: s.StepDriver(), answered: map[string]*kvpb.Response{}}
-	t.Cleanup(func() { _ = s.Close() })
+	t.Cleanup(func() {
+		if !a.closed {
+			_ = s.Close()
+		}
+	})
 	for i := 1; i <= shards; i++ {
 		s.Execute(&pdpb.Order{Shard: &metapb.Shard{Id: uint64(i), Version: 1}, Step: &pdpb.Order_Reserve{}})
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -22,7 +23,7 @@ func (r *Request) scanPage() {
 	if r.Call.GetScanPage().GetFirstOfAll() {
 		r.store.load.firstPages.Add(1)
 	}
-	page, err := r.readPage()
+	page, err := readPage(r.read.View, r.Call.GetScanPage(), r.at)
 	switch {
 	case errors.Is(err, errUndecided):
 		r.found = expiryPending
@@ -34,10 +35,9 @@ func (r *Request) scanPage() {
 	finishReads([]*Request{r})
 }
 
-// readPage reads one page at one point in time: the iterator's.
-func (r *Request) readPage() (*kvpb.ScanPageResponse, error) {
-	ask := r.Call.GetScanPage()
-	it, err := r.read.View.Iterate(keys.DataBounds(ask.Start, ask.End))
+// readPage reads one page at one point in time: the iterator's. A view can stand for the snapshot.
+func readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
+	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +60,9 @@ func (r *Request) readPage() (*kvpb.ScanPageResponse, error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case r.at.undecided(&record):
+		case at.undecided(&record):
 			return nil, errUndecided
-		case record.Expired(r.at.shard):
+		case record.Expired(at.shard):
 			continue
 		}
 		found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry}

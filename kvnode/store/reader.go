@@ -69,9 +69,11 @@ func (p *readers) serve(batch []*Request) {
 		n := 1
 		switch {
 		case batch[0].late():
-			batch[0].read.View.Release()
+			batch[0].releaseView()
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
+		case batch[0].pin != nil:
+			p.disk.measure(batch[0].readPinPage)
 		case batch[0].page != nil:
 			p.disk.measure(batch[0].readFeedPage)
 		case batch[0].txnRead != nil:

@@ -34,6 +34,7 @@ type Request struct {
 	page    *pageState
 	txnRead *txnRead
 	wait    *lockWait // nil until it has met a lock
+	pin     *pin      // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
 }
@@ -54,6 +55,15 @@ func (r *Request) respond(response *kvpb.Response) {
 
 func (r *Request) refuse(d *kvpb.ErrorDetail) { r.respond(kvpb.ErrorResponse(d)) }
 
+// releaseView releases what the worker has retained for a reader.
+func (r *Request) releaseView() {
+	if r.pin != nil {
+		r.pin.snapshot.Release()
+		return
+	}
+	r.read.View.Release()
+}
+
 // late reports whether the deadline has passed.
 func (r *Request) late() bool { return r.deadline > 0 && r.deadline <= r.store.config.Raft.Elapsed() }
 
@@ -62,7 +72,7 @@ func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
 // isPage reports whether the read may take as long as many gets.
 func (r *Request) isPage() bool {
-	return r.page != nil || request.KindOf(r.Call) == request.ScanPage || r.txnRead != nil && len(r.Call.GetFetch().GetKeys()) > maxReadBatch
+	return r.page != nil || r.pin != nil || request.KindOf(r.Call) == request.ScanPage || r.txnRead != nil && len(r.Call.GetFetch().GetKeys()) > maxReadBatch
 }
 
 // prepare turns the call into what the replica takes.

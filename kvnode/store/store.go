@@ -120,6 +120,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
 	s.metrics.txns = newTxnMetrics(s)
 	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse]()}
+	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -291,7 +292,7 @@ func (s *Store) release() {
 	s.copier.close()
 	s.txnSyncer.close()
 	for _, r := range s.readers.jobs.drain(nil) {
-		r.read.View.Release()
+		r.releaseView()
 		r.refuse(s.shuttingDown(r.shard()))
 	}
 }
@@ -314,6 +315,7 @@ func (w *worker) close() {
 		h.view.Release()
 	}
 	w.abandonPages()
+	w.closeCuts()
 	w.submitReads() // release refuses them
 	w.logs.close()
 }

@@ -37,6 +37,7 @@ type worker struct {
 	ticks     uint64
 	liveness  liveness
 	feed      workerFeed
+	cuts      workerCuts
 	applier   *applier
 	logSyncer *logSyncer
 	// departing says that the store is about to stop.
@@ -119,6 +120,7 @@ func (w *worker) tick() {
 	w.raiseLevels()
 	w.reviewSplits()
 	w.tickFeeds()
+	w.tickCuts()
 	w.announceAbandoned()
 }
 
@@ -174,6 +176,10 @@ func (w *worker) handleRequests(requests []*Request) {
 	now := w.store.config.Raft.Elapsed()
 	for _, r := range requests {
 		h := w.replicas[r.shard()]
+		if r.isOfCut() {
+			w.handleCutRequest(h, r, now)
+			continue
+		}
 		if d := w.admit(h, r, now); d != nil {
 			r.refuse(d)
 			continue
@@ -353,6 +359,10 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
+	if r.isOfCut() { // the round was all that confirmCut needed
+		r.respond(r.found)
+		return
+	}
 	h := r.replica
 	if h.end.Load() != nil { // the children may have newer values (S13)
 		r.refuse(h.ended())
@@ -412,6 +422,9 @@ func (e *applied) handle(w *worker) {
 	}
 	if e.history != nil {
 		w.noteHistory(e.replica, e.history)
+	}
+	if e.replica.cut != nil {
+		w.pinIfApplied(e.replica.cut)
 	}
 	w.countParts(e.replica)
 	w.submitBacklog()

@@ -1,0 +1,218 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// pin is the snapshot of one shard for one cut. pin_cut.go takes it; this file serves and ends it.
+//
+// It belongs to the shard's worker, but refers to no replica: it stays readable after the replica has
+// stopped leading, has moved or has split (B4). It lives in memory only, so a restart leaves nothing
+// to clean up.
+type pin struct {
+	cut      uint64
+	shard    ident.ShardID
+	snapshot engine.Snapshot
+	// The shard's applied index and time in the snapshot.
+	index, timeMs uint64
+	// untilMs is when it expires, in the store's Elapsed.
+	untilMs uint64
+}
+
+// workerCuts is a worker's part in cuts.
+type workerCuts struct {
+	attempts []*cutAttempt
+	pins     []*pin // confirmed
+}
+
+// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
+// beside the pins of two that were killed.
+const maxPinsPerShard = 4
+
+// isOfCut reports whether the request is for handleCutRequest.
+func (r *Request) isOfCut() bool {
+	switch r.Call.Call.(type) {
+	case *kvpb.Request_CutStep, *kvpb.Request_PinPage:
+		return true
+	}
+	return false
+}
+
+// handleCutRequest takes a step of a cut or a page of a pin. h is nil if the shard has no replica here.
+func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
+	if r.Call.GetPinPage() != nil {
+		w.readPin(r, now)
+		return
+	}
+	switch step := r.Call.GetCutStep().GetStep(); step {
+	case kvpb.CutStep_CUT_STEP_DRAIN:
+		w.beginCut(h, r, now)
+	case kvpb.CutStep_CUT_STEP_PIN:
+		w.beginPause(h, r, now)
+	case kvpb.CutStep_CUT_STEP_CONFIRM:
+		w.confirmCut(h, r, now)
+	case kvpb.CutStep_CUT_STEP_RENEW:
+		w.renewPin(r, now)
+	case kvpb.CutStep_CUT_STEP_RELEASE:
+		w.releaseCut(h, r)
+	default:
+		r.refuse(refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know step %d of a cut; upgrade it to the router's version", step))
+	}
+}
+
+// readPin passes a page to a reader. The snapshot holds no prepared part, so no lock concerns it.
+func (w *worker) readPin(r *Request, now uint64) {
+	ask := r.Call.GetPinPage()
+	p := w.usePin(ask.Cut, r.shard(), now)
+	switch {
+	case p == nil || p.index != ask.Index:
+		r.refuse(w.store.noPin(r.shard()))
+	case ask.Page == nil:
+		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the request for a page of a cut names no range"))
+	default:
+		p.snapshot.Retain()
+		r.pin = p
+		w.confirmed = append(w.confirmed, r)
+	}
+}
+
+// usePin renews and returns a pin, or returns nil.
+func (w *worker) usePin(cut uint64, shard ident.ShardID, now uint64) *pin {
+	for _, p := range w.cuts.pins {
+		if p.cut == cut && p.shard == shard {
+			p.untilMs = now + uint64(w.store.config.PinLifetime.Milliseconds())
+			return p
+		}
+	}
+	return nil
+}
+
+// readPinPage runs on a reader. Records expire by the time of the pin, so all its pages agree.
+func (r *Request) readPinPage() {
+	page, err := readPage(r.pin.snapshot, r.Call.GetPinPage().Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
+	r.releaseView()
+	if err != nil {
+		r.refuse(readFault(r, err))
+		return
+	}
+	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: page}})
+}
+
+func (w *worker) renewPin(r *Request, now uint64) {
+	if w.usePin(r.Call.GetCutStep().Cut, r.shard(), now) == nil {
+		r.refuse(w.store.noPin(r.shard()))
+		return
+	}
+	r.respondToStep(&kvpb.CutStepResponse{})
+}
+
+// releaseCut undoes whatever a cut has done at the shard.
+func (w *worker) releaseCut(h *replicaHandle, r *Request) {
+	cut := r.Call.GetCutStep().Cut
+	if h != nil && h.cut != nil && h.cut.id == cut {
+		w.endAttempt(h.cut, w.store.cutLost(h.shard, "the cut was released"))
+	}
+	w.dropPins(func(p *pin) bool { return p.cut == cut && p.shard == r.shard() })
+	r.respondToStep(&kvpb.CutStepResponse{})
+}
+
+// tickCuts enforces the bounds on pauses and pins (B5).
+func (w *worker) tickCuts() {
+	if len(w.cuts.attempts)+len(w.cuts.pins) == 0 {
+		return
+	}
+	s, now := w.store, w.store.config.Raft.Elapsed()
+	for _, a := range slices.Clone(w.cuts.attempts) {
+		if d := w.checkAttempt(a, now); d != nil {
+			w.endAttempt(a, d)
+		}
+	}
+	cause, lost := "expired", w.dropPins(func(p *pin) bool { return p.untilMs <= now })
+	if lost == 0 && s.diskLow.Load() {
+		cause, lost = "disk_low", w.dropPins(func(*pin) bool { return true })
+	}
+	if lost > 0 {
+		s.metrics.pins.lost.WithLabelValues(cause).Add(float64(lost))
+		s.log.Warn("dropped the pins of a cut; a backup that still reads them starts over", "cause", cause, "shards", lost)
+	}
+}
+
+// dropPins ends the confirmed pins that match, and counts them. Pages that are being read complete.
+func (w *worker) dropPins(match func(*pin) bool) (dropped int) {
+	w.cuts.pins = slices.DeleteFunc(w.cuts.pins, func(p *pin) bool {
+		if !match(p) {
+			return false
+		}
+		dropped++
+		w.applier.jobs.post(job{task: dropPin{p}})
+		return true
+	})
+	w.store.metrics.pins.held.Sub(float64(dropped))
+	return dropped
+}
+
+// dropPin runs on the applier, because releasing a snapshot may wait for the engine.
+type dropPin struct{ pin *pin }
+
+func (t dropPin) execute(*applier) bool {
+	t.abandon()
+	return true
+}
+
+func (t dropPin) abandon() { t.pin.snapshot.Release() }
+
+// closeCuts ends all attempts and pins. The applier must be closed after it.
+func (w *worker) closeCuts() {
+	for _, a := range slices.Clone(w.cuts.attempts) {
+		w.endAttempt(a, w.store.shuttingDown(a.replica.shard))
+	}
+	w.dropPins(func(*pin) bool { return true })
+}
+
+func (r *Request) respondToStep(response *kvpb.CutStepResponse) {
+	response.Store = uint64(r.store.config.Store)
+	r.respond(&kvpb.Response{Answer: &kvpb.Response_CutStep{CutStep: response}})
+}
+
+func (s *Store) noPin(shard ident.ShardID) *kvpb.ErrorDetail {
+	return s.cutLost(shard, "store %v no longer has shard %v as it was at the cut: the store has restarted or is short of disk space, "+
+		"or the cut was released or not scanned for %v", s.config.Store, shard, s.config.PinLifetime)
+}
+
+// cutLost is a refusal that routers do not retry.
+func (s *Store) cutLost(shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
+	d := refused(kvpb.Reason_REASON_CUT_LOST, shard, format, args...)
+	d.Store = uint64(s.config.Store)
+	return d
+}
+
+// pinMetrics describe cuts.
+type pinMetrics struct {
+	held   prometheus.Gauge
+	lost   *prometheus.CounterVec
+	pauses prometheus.Histogram
+}
+
+func newPinMetrics(r prometheus.Registerer) pinMetrics {
+	f := promauto.With(r)
+	m := pinMetrics{
+		held: f.NewGauge(prometheus.GaugeOpts{Name: "miruvor_store_pins", Help: "Snapshots of shards that are held for backups."}),
+		lost: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "miruvor_store_pins_lost_total", Help: "Snapshots for backups that were dropped without a release.",
+		}, []string{"cause"}),
+		pauses: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "miruvor_store_cut_pause_seconds", Help: "Time for which a shard held writes back for a backup.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 10),
+		}),
+	}
+	m.lost.WithLabelValues("expired")
+	m.lost.WithLabelValues("disk_low")
+	return m
+}
