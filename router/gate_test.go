@@ -69,6 +69,9 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 		if !isKV || strings.HasPrefix(name, "Watch") { // the request of a watch is small, and takes a slot of its own
 			continue
 		}
+		if strings.HasSuffix(name, "Cut") { // they hold a token of bounded size, which must be valid
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			if largest[name] == nil {
 				t.Fatal("add this call to largestRequests")

@@ -36,6 +36,7 @@ type server struct {
 	scans      chan struct{} // semaphore for running scans
 	stopping   <-chan struct{}
 	watches    *watch.Hub
+	cuts       cuts
 }
 
 func (r *Router) newServer(registry *prometheus.Registry) *server {
@@ -62,6 +63,7 @@ func (r *Router) newServer(registry *prometheus.Registry) *server {
 		gathered:   &gatherLimiter{budget: budget.Budget{Max: r.config.MaxHeldBytes}, dispatcher: dispatcher},
 		scans:      make(chan struct{}, r.config.MaxScans),
 		stopping:   r.stopping,
+		cuts:       newCuts(registry),
 	}
 }
 

@@ -35,10 +35,21 @@ type merge struct {
 	limit   uint64 // records still to return
 	shards  int    // cursors, those that have ended included
 	ofAll   bool   // each shard has a part, so each further shard would add a page (S25)
-	routes  *routes.Cache
-	fetch   fetcher
+	from    source
 	held    *gathering // the records that exceed the window
 	cursors []*cursor  // a heap by the first record; none is empty
+}
+
+// source is what a merge reads: the shards as they are now, or the pins of a cut.
+type source struct {
+	divide func(partition.Range) []parts.Piece
+	fetch  fetcher
+}
+
+// leadersOf is the source that follows the routes. The cache must have a table before the merge begins.
+func leadersOf(cache *routes.Cache, fetch fetcher) source {
+	divide := func(hashes partition.Range) []parts.Piece { return parts.Divide(cache.Table(), hashes) }
+	return source{divide: divide, fetch: fetch}
 }
 
 // fetcher requests a page from a shard and calls respond exactly once, with nil if other routes
@@ -58,9 +69,9 @@ const (
 	minPageBytes   = 4 << 10
 )
 
-// newMerge returns a merge without cursors. The cache must have a table.
-func newMerge(ctx context.Context, cache *routes.Cache, r *kvpb.ScanRequest, s span, fetch fetcher, held *gathering) *merge {
-	m := &merge{ctx: ctx, span: s, limit: r.Limit, routes: cache, fetch: fetch, held: held}
+// newMerge returns a merge without cursors.
+func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, held *gathering) *merge {
+	m := &merge{ctx: ctx, span: s, limit: r.Limit, from: from, held: held}
 	if m.limit == 0 {
 		m.limit = math.MaxUint64
 	}
@@ -99,7 +110,7 @@ func (m *merge) begin(hashes partition.Range, window int) error {
 
 // open asks every shard that owns some of the hashes for its first page of a span.
 func (m *merge) open(hashes partition.Range, s span, window int) []*cursor {
-	pieces := parts.Divide(m.routes.Table(), hashes)
+	pieces := m.from.divide(hashes)
 	m.shards += len(pieces)
 	page := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
 	cursors := make([]*cursor, len(pieces))
@@ -245,7 +256,7 @@ func (c *cursor) requestPage() {
 	c.pages++
 	c.fetching = true
 	next := c.next
-	c.merge.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) {
+	c.merge.from.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) {
 		next <- c.merge.held.admit(response, c.excess(response.GetScanPage().GetRecords()))
 	})
 }

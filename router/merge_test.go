@@ -36,7 +36,7 @@ func TestAScanHoldsNoBudgetForARecordThatItDrops(t *testing.T) {
 			respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: test.page}}})
 		}
 		limiter := &gatherLimiter{budget: budget.Budget{Max: 1 << 20}}
-		m := newMerge(t.Context(), &cache, &kvpb.ScanRequest{}, span{}, fetch, &gathering{limiter: limiter})
+		m := newMerge(t.Context(), leadersOf(&cache, fetch), &kvpb.ScanRequest{}, span{}, &gathering{limiter: limiter})
 		hash := partition.Of(test.own.Key)
 		if err := m.begin(partition.Range{First: hash, Last: hash}, 1); err != nil {
 			t.Fatal(err)

@@ -20,9 +20,14 @@ const (
 	scanMessageRecords = 512
 )
 
-// Scan sends the records of all shards in key order. Send blocks forever if the client stops
-// reading, so it runs on another goroutine and the scan can time out.
+// Scan sends the records of all shards in key order.
 func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
+	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error { return s.Records(stream.Context(), r, send) })
+}
+
+// streamScan runs a scan whose messages go to a stream. Send blocks forever if the client stops
+// reading, so it runs on another goroutine and the scan can time out.
+func (s *server) streamScan(stream grpc.ServerStream, scan func(send func(*kvpb.ScanResponse) error) error) error {
 	messages, taken := make(chan *kvpb.ScanResponse), make(chan error, 1)
 	defer close(messages)
 	go func() {
@@ -30,7 +35,7 @@ func (s *server) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvp
 			taken <- s.sendScanned(stream, m)
 		}
 	}()
-	return s.Records(stream.Context(), r, func(m *kvpb.ScanResponse) error {
+	return scan(func(m *kvpb.ScanResponse) error {
 		messages <- m
 		select {
 		case err := <-taken:
@@ -68,6 +73,11 @@ func (s *server) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kv
 
 // scan admits a client's scan and runs it.
 func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	return s.admitScan(ctx, r, func() error { return s.mergeShards(ctx, r, consume) })
+}
+
+// admitScan checks a scan and the client's rights, and calls run with one of the router's slots.
+func (s *server) admitScan(ctx context.Context, r *kvpb.ScanRequest, run func() error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.checkServing()); d != nil {
 		return kvpb.Error(d)
 	}
@@ -81,11 +91,16 @@ func (s *server) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*me
 	default:
 		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum: try again later", cap(s.scans))
 	}
-	return s.mergeShards(ctx, r, consume)
+	return run()
 }
 
 // mergeShards starts a merge of all shards and passes it to consume.
 func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	return s.mergeFrom(ctx, leadersOf(s.cache, s.fetchPage), r, consume)
+}
+
+// mergeFrom starts a merge of a source and passes it to consume.
+func (s *server) mergeFrom(ctx context.Context, from source, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	keys, d := spanOf(r)
 	if d != nil {
 		return kvpb.Error(d)
@@ -98,7 +113,7 @@ func (s *server) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume f
 	defer cancel()
 	held := &gathering{limiter: s.gathered}
 	defer held.end()
-	m := newMerge(ctx, s.cache, r, keys, s.fetchPage, held)
+	m := newMerge(ctx, from, r, keys, held)
 	if err := m.begin(parts.HashesOf(r.Prefix), s.config.ScanWindowBytes); err != nil {
 		return err
 	}

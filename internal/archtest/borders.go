@@ -54,7 +54,7 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client", "router/coord", "router/parts", "router/routes", "router/transact"},
+		except:   []string{"router/client", "router/coord", "router/cut", "router/parts", "router/routes", "router/transact"},
 		only:     []string{"router"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
@@ -67,6 +67,11 @@ var borders = []border{
 		imported: "router/transact",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers coordinate transactions, and the simulator stands in for them",
+	},
+	{
+		imported: "router/cut",
+		only:     []string{"router", "tools/simulator"},
+		why:      "only routers make cuts, and the simulator stands in for them",
 	},
 	{
 		imported: "router/routes",

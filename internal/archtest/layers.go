@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/optimistic", "router/pubsub", "router/dispatch", "router/parts", "router/transact", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
+		"router/optimistic", "router/pubsub", "router/dispatch", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -40,6 +40,7 @@ var neighbours = map[string][]string{
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
 
 	"router/console":  {"router/guard", "router/rest", "pd/client"},
+	"router/cut":      {"router/parts", "router/routes"},
 	"router/dispatch": {"router/backend", "router/guard", "router/load", "router/parts", "router/routes", "router/transact"},
 	"router/load":     {"router/guard", "router/routes"},
 	"router/parts":    {"router/routes"},

@@ -26,16 +26,19 @@ type Range struct {
 	KeysOnly bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
 	StaleBy time.Duration
+	// Cut, if set, is the token of a [Cut]. The scan then yields the keys as they were at that moment,
+	// or fails with [ErrCutLost]. It cannot be combined with StaleBy.
+	Cut []byte
 }
 
-// Scan yields the records of all shards in key order. It is not a snapshot, but a key that
-// exists throughout is yielded exactly once. If a router fails, the scan resumes on another.
+// Scan yields the records of all shards in key order. Without Range.Cut it is not a snapshot, but a
+// key that exists throughout is yielded exactly once. If a router fails, the scan resumes on another.
 // An error ends the iteration.
 //
 // ctx bounds the whole scan. Without a deadline, it runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		s := &scan{watchdog: c.watchdog(), request: &kvpb.ScanRequest{
+		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
 		}}
 		if r.StaleBy > 0 {
@@ -51,7 +54,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 				attempt = 0
 			}
 			failed := explain(ctx, err)
-			if !resumable(failed) || !backOff(ctx, attempt, s.deadline(ctx)) {
+			if !s.mayResume(ctx, failed, attempt) {
 				yield(Record{}, failed)
 				return
 			}
@@ -64,6 +67,7 @@ type scan struct {
 	*watchdog
 
 	request *kvpb.ScanRequest
+	cut     []byte
 	yielded uint64
 }
 
@@ -71,7 +75,7 @@ type scan struct {
 func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 	ctx, router, end := s.begin(ctx)
 	defer end()
-	stream, err := router.Scan(ctx, s.request)
+	stream, err := s.open(ctx, router)
 	if err != nil {
 		return broken(ctx, err)
 	}
@@ -91,6 +95,13 @@ func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 		}
 		s.progressed() // do not count the time spent in yield
 	}
+}
+
+func (s *scan) open(ctx context.Context, router kvpb.KVClient) (kvpb.KV_ScanClient, error) {
+	if s.cut != nil {
+		return router.ScanCut(ctx, &kvpb.ScanCutRequest{Token: s.cut, Scan: s.request})
+	}
+	return router.Scan(ctx, s.request)
 }
 
 // skipPast moves the range past key and reports whether the scan is complete.

@@ -49,6 +49,15 @@ func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KV
 	return ctx, kvpb.NewKVClient(e.conn), func() { cancel(nil) }
 }
 
+// mayResume pauses before another attempt, or reports that there must be none. If a router is too old
+// for the call, the others get a turn.
+func (p *watchdog) mayResume(ctx context.Context, failed *Error, attempt int) bool {
+	if isOldRouter(failed.cause) {
+		return attempt < 2*(len(p.client.routers)-1)
+	}
+	return resumable(failed) && backOff(ctx, attempt, p.deadline(ctx))
+}
+
 // broken returns why a stream opened with ctx ended.
 func broken(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); errors.Is(cause, callstream.ErrStill) {
@@ -63,6 +72,9 @@ func explain(ctx context.Context, err error) *Error {
 	}
 	if cause := ctx.Err(); cause != nil {
 		return failure(cause, kvpb.Reason_REASON_DEADLINE, "the context ended during the call: %v", cause)
+	}
+	if isOldRouter(err) {
+		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for this call: upgrade it")
 	}
 	if status.Code(err) == codes.Unavailable {
 		return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())

@@ -17,11 +17,14 @@ func (f *flight) deadlineError() *kvpb.ErrorDetail {
 	if f.lastErr == nil {
 		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the deadline passed before the request could be sent")
 	}
-	switch classify(f.lastErr, f.write) {
-	case retrySame:
+	switch {
+	case classify(f.lastErr, f.write) == retrySame:
 		d := f.detail(f.lastErr.Reason, "for %v, the whole time allowed: %s", waited, f.lastErr.Message)
 		d.RetryAfterMs = f.lastErr.RetryAfterMs
 		return d
+	case f.atStore:
+		return f.detail(kvpb.Reason_REASON_NO_QUORUM, "only store %d has shard %d of the cut, and it did not answer within %v: %s",
+			f.store, f.route.Shard, waited, f.lastErr.Message)
 	default:
 		d := f.detail(kvpb.Reason_REASON_NO_QUORUM, "shard %d has no leader that could be reached within %v: %s",
 			f.route.Shard, waited, f.describeOutage())

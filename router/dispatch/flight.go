@@ -62,6 +62,7 @@ type flight struct {
 	write    bool
 	stale    bool // any replica may answer
 	admitted bool
+	atStore  bool  // route never changes; see StartAtStore
 	feed     bool  // a page of changes; see StartFeedPage
 	keys     int32 // as load.CountKeys counts them
 
@@ -138,6 +139,8 @@ func (f *flight) attempt() {
 // find returns nil if other routes have replaced the shard to which the flight is pinned.
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch {
+	case f.atStore:
+		return f.route
 	case f.pin != nil:
 		return f.pin.Route(table)
 	case f.step != nil:
@@ -213,7 +216,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.store))
 		return
 	}
-	if !f.stale && !f.feed { // a deposed leader may answer these
+	if !f.stale && !f.feed && !f.atStore { // a deposed leader may answer these
 		f.dispatcher.cache.Confirm(f.route, f.store)
 	}
 	if f.valueOmitted(r) {

@@ -36,6 +36,9 @@ func (f *flight) followSplit(why *kvpb.ErrorDetail, successors []*kvpb.Successor
 // hasBetterRoute reports whether the table has learned, during the last attempt, where the request
 // belongs: at another shard, or at a leader where none was known.
 func (f *flight) hasBetterRoute() bool {
+	if f.atStore {
+		return false
+	}
 	now := parts.PinOf(f.route).Route(f.dispatcher.cache.Table())
 	return now == nil || f.route.Leader == 0 && now.Leader != 0 && now.Leader != f.store
 }

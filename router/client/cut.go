@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// ErrCutLost matches the error of a scan whose cut is gone: it was released or has expired, or one of
+// its stores has restarted or is short of disk space. Create another cut and read it from the start.
+var ErrCutLost = errors.New("the cut is lost")
+
+// Cut is the state of all keys at one moment. It has every write that was acknowledged before
+// CreateCut was called, and each transaction whole or not at all.
+type Cut struct {
+	// Token is for [Range.Cut] and [Client.ReleaseCut]. It is valid on every router, and grants no
+	// rights.
+	Token []byte
+	// Time is the moment, by the router's clock.
+	Time time.Time
+	// Pause is the longest for which a shard held writes back.
+	Pause time.Duration
+}
+
+// CreateCut fixes the present state for scans. It pauses all writes briefly, and so needs admin on all
+// keys. The router tries for 30 s, or until the deadline of ctx.
+//
+// The cut takes disk space until [Client.ReleaseCut], or until it was not scanned for 2 minutes.
+func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
+	var made *kvpb.CreateCutResponse
+	err := c.callCut(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		made, err = router.CreateCut(ctx, &kvpb.CreateCutRequest{})
+		return err
+	})
+	if err != nil {
+		return Cut{}, err
+	}
+	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: time.Duration(made.PauseMs) * time.Millisecond}, nil
+}
+
+// ReleaseCut ends a cut. It needs admin on all keys, and succeeds also if the cut has ended already.
+func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
+	return c.callCut(ctx, func(ctx context.Context, router kvpb.KVClient) error {
+		_, err := router.ReleaseCut(ctx, &kvpb.ReleaseCutRequest{Token: token})
+		return err
+	})
+}
+
+// callCut repeats a call on other routers as a scan would.
+func (c *Client) callCut(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
+	p := c.watchdog()
+	for attempt := 0; ; attempt++ {
+		watched, router, end := p.begin(ctx)
+		err := call(watched, router)
+		if err != nil {
+			err = broken(watched, err)
+		}
+		end()
+		if err == nil {
+			return nil
+		}
+		failed := explain(ctx, err)
+		if !p.mayResume(ctx, failed, attempt) {
+			return failed
+		}
+	}
+}
+
+// isOldRouter reports whether a router did not know the call. During an upgrade another one may.
+func isOldRouter(err error) bool {
+	return status.Code(err) == codes.Unimplemented && kvpb.DetailOf(err) == nil
+}
