@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,8 +34,9 @@ type Options struct {
 	Patience time.Duration
 	// PartBytes closes a part. The location has the default.
 	PartBytes int64
-	// Attachments are stored beside the keys.
+	// Attachments are stored beside the keys. Create adds that of its cut to this map.
 	Attachments Attachments
+	Cut         CutOptions
 }
 
 func (o Options) withDefaults(to Location) Options {
@@ -44,24 +46,40 @@ func (o Options) withDefaults(to Location) Options {
 	if o.PartBytes <= 0 {
 		o.PartBytes = to.PartBytes()
 	}
+	if o.Attachments == nil {
+		o.Attachments = Attachments{}
+	}
+	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, 30*time.Second)
 	return o
 }
 
 // Create writes every key to a location that holds no backup. It removes its files on an
 // error.
 //
-// A backup is not a point-in-time snapshot, because each page of the scan is read at a
-// different time. Every record was current at some time between Started and Ended, and a key
-// that existed throughout appears exactly once.
+// With a cut, the backup holds the keys of one moment, and starts over if the cut is lost. Without
+// one, each page of the scan is read at a different time: every record was current at some time
+// between Started and Ended, and a key that existed throughout appears exactly once.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	o = o.withDefaults(to)
-	c := &creation{to: to, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
-		Format: Format, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
-	}}
-	if err := c.run(ctx, from); err != nil {
-		return Manifest{}, errors.Join(err, c.undo(ctx))
+	for restarts := 0; ; restarts++ {
+		c := &creation{to: to, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
+			Format: Format, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
+		}}
+		err := c.run(ctx, from)
+		if err == nil {
+			return c.manifest, nil
+		}
+		if left := c.undo(ctx); left != nil || ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
+			return Manifest{}, errors.Join(err, left)
+		}
+		var again bool
+		if o.Cut, again = o.Cut.afterLoss(restarts, err); !again {
+			return Manifest{}, err
+		}
+		done.Records.Store(0)
+		done.Bytes.Store(0)
+		done.Retries.Add(1)
 	}
-	return c.manifest, nil
 }
 
 // creation is a backup that is being written. It claims the location, and then writes the parts,
@@ -84,7 +102,7 @@ func (c *creation) run(ctx context.Context, from Source) error {
 	}
 	began := time.Now()
 	c.manifest.Started = began.UTC()
-	if err := c.scan(ctx, from); err != nil {
+	if err := c.scanCut(ctx, from); err != nil {
 		return err
 	}
 	if err := c.closePart(ctx); err != nil {
@@ -95,8 +113,7 @@ func (c *creation) run(ctx context.Context, from Source) error {
 }
 
 // scan resumes after the last key on retryable errors, such as a leader change.
-func (c *creation) scan(ctx context.Context, from Source) error {
-	var r client.Range
+func (c *creation) scan(ctx context.Context, from Source, r client.Range) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
 	since := time.Now()
@@ -113,7 +130,11 @@ func (c *creation) scan(ctx context.Context, from Source) error {
 		if !errors.As(err, new(*client.Error)) { // of the location
 			return err
 		}
-		if !bulk.Retryable(err) || time.Since(since) > c.options.Patience {
+		stuck := time.Since(since) > c.options.Patience
+		if stuck && r.Cut != nil && bulk.Retryable(err) { // another cut does without a store that stays down
+			return fmt.Errorf("%w: %w", client.ErrCutLost, err)
+		}
+		if stuck || !bulk.Retryable(err) {
 			return fmt.Errorf("behind key %q: %w", r.Start, err)
 		}
 		c.done.Retries.Add(1)

@@ -4,7 +4,7 @@
 //
 //	miruvor-ID.claim   written first; keeps other backups out (location.go)
 //	part-000001, ...   the records (part.go)
-//	miruvor-NAME.json  attachments, such as settings and users (attachments.go)
+//	miruvor-NAME.json  attachments, such as settings, users and the cut (attachments.go)
 //	miruvor.sha256     the checksums of parts, attachments and manifest
 //	manifest.json      written last; marks the backup as complete (manifest.go)
 //
@@ -18,11 +18,12 @@
 // It reaches the cluster only through the Go client and the interfaces that it declares, and
 // treats files as untrusted input.
 //
-//	to change                                 edit
-//	the defaults of a backup; the rate limit  create.go; ratelimit.go
-//	the check of free space                   directory.go
-//	the batches of a restore                  restore.go
-//	its retries, and keys that exist already  write.go
-//	which settings and users it applies       settings.go, users.go
-//	flags, their defaults, and output         tools/miructl/cli/backup*.go
+//	to change                                  edit
+//	the defaults of a backup; the rate limit   create.go; ratelimit.go
+//	when it starts over or does without a cut  cut.go
+//	the check of free space                    directory.go
+//	the batches of a restore                   restore.go
+//	its retries, and keys that exist already   write.go
+//	which settings and users it applies        settings.go, users.go
+//	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,7 @@ func newBackup(e *env) *cobra.Command {
 type createFlags struct {
 	rate  uint64
 	users bool
+	cut   string
 }
 
 func newBackupCreate(e *env) *cobra.Command {
@@ -33,8 +35,13 @@ func newBackupCreate(e *env) *cobra.Command {
 		Use:   "create LOCATION",
 		Short: "Write all keys and the settings to a directory or to S3",
 		Long: `Write all keys, with their values and expiries, and the cluster's settings to a
-location that holds no backup. The cluster keeps serving. A backup is not a
-point-in-time snapshot: each record was current at some time during the backup.
+location that holds no backup. The cluster keeps serving.
+
+The keys are read from a cut: the state of all shards at one moment, with each
+transaction whole or absent. Making it pauses writes for some milliseconds, and
+needs admin on all keys. Without a cut, each record was current at some time
+during the backup.
+
 A failed or interrupted backup removes its files. If the settings or users cannot
 be read, the backup is made without them, with a warning.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
@@ -43,7 +50,11 @@ be read, the backup is made without them, with a warning.` + locationHelp,
 	s3 := addS3Flags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
+	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (warn if it cannot be), require or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if !slices.Contains([]string{"auto", "require", "off"}, flags.cut) {
+			return misuse{fmt.Errorf("--cut %q: choose auto, require or off", flags.cut)}
+		}
 		if flags.rate, err = parseRate(*rate); err != nil {
 			return misuse{err}
 		}
@@ -76,6 +87,9 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	}
 	o.Rate = flags.rate
 	o.Attachments = e.attachments(ctx, cmd, flags)
+	if flags.cut != "off" {
+		o.Cut = backup.CutOptions{From: kv, Required: flags.cut == "require", Warn: func(message string) { warnf(cmd, "%s", message) }}
+	}
 	var p bulk.Progress
 	begin := time.Now()
 	finish := draw(cmd.ErrOrStderr(), keys, p.Records.Load, inKeys...)
@@ -149,7 +163,11 @@ func (v createdView) show(out io.Writer) {
 	if v.Retries > 0 {
 		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
 	}
-	fmt.Fprintf(out, "; holds %s\n", strings.Join(v.Holds, ", "))
+	moment := "not one moment"
+	if v.Cut != nil {
+		moment = "one moment"
+	}
+	fmt.Fprintf(out, "; %s; holds %s\n", moment, strings.Join(v.Holds, ", "))
 }
 
 func perSecond(n int64, seconds float64) string {

@@ -21,6 +21,7 @@ func newBackupLs(e *env) *cobra.Command {
 		Short: "Describe and verify backups",
 		Long: `Describe backups without contacting a cluster, and check that each file is there and
 has its size. --verify reads all data and compares it with the manifest.
+The kind is cut for a backup of one moment, and scan for any other.
 Exit code 6: a backup is damaged or missing.` + locationHelp,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
 	}
@@ -94,14 +95,26 @@ type backupView struct {
 	Stored   int64     `json:"stored"`
 	Files    int       `json:"files"`
 	Holds    []string  `json:"holds,omitempty"` // keys, settings, users
+
+	Kind string      `json:"kind,omitempty"` // cut, scan
+	Cut  *backup.Cut `json:"cut,omitempty"`
 }
 
 func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachments) backupView {
-	return backupView{
+	v := backupView{
 		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
 		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files),
-		Holds: append([]string{"keys"}, attached.Names()...),
+		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(),
 	}
+	for _, name := range attached.Names() {
+		if name != backup.CutAttachment {
+			v.Holds = append(v.Holds, name)
+		}
+	}
+	if v.Cut != nil {
+		v.Kind = "cut"
+	}
+	return v
 }
 
 func (v backupsView) show(out io.Writer) {
@@ -113,9 +126,9 @@ func (v backupsView) show(out io.Writer) {
 		}
 		rows = append(rows, table.Row{
 			b.Dir, b.State, b.Cluster, b.Started.Format(time.RFC3339), b.Ended.Sub(b.Started).Round(100 * time.Millisecond),
-			fmt.Sprint(b.Keys), fmt.Sprint(b.Expiring), bytesText(uint64(b.Bytes)), bytesText(uint64(b.Stored)), strings.Join(b.Holds, ","),
+			fmt.Sprint(b.Keys), fmt.Sprint(b.Expiring), bytesText(uint64(b.Bytes)), bytesText(uint64(b.Stored)), b.Kind, strings.Join(b.Holds, ","),
 		})
 	}
-	grid(out, table.Row{"dir", "state", "cluster", "started", "took", "keys", "expiring", "size", "stored", "holds"}, rows,
+	grid(out, table.Row{"dir", "state", "cluster", "started", "took", "keys", "expiring", "size", "stored", "kind", "holds"}, rows,
 		"took", "keys", "expiring", "size", "stored")
 }

@@ -74,6 +74,7 @@ func TestBackupArgumentsAreCheckedBeforeConnecting(t *testing.T) {
 		{"backup create x --rate 0", 2, "such as 20MiB"},
 		{"backup restore x --existing maybe", 2, "choose skip, overwrite or fail"},
 		{"backup create x --rate 1,5MiB", 2, "without a comma"},
+		{"backup create x --cut yes", 2, "auto, require or off"},
 		{"backup create -", 2, "pipe"},
 		{"backup restore -", 2, "pipe"},
 		{"backup ls x -", 2, "pipe"},

@@ -1,0 +1,130 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// CutAttachment names the file that marks a backup as one of a cut (B7).
+const CutAttachment = "cut"
+
+// Cutter is what Create asks of a client for a backup of one moment.
+type Cutter interface {
+	CreateCut(ctx context.Context) (client.Cut, error)
+	ReleaseCut(ctx context.Context, token []byte) error
+}
+
+// CutOptions say how a backup becomes one of a single moment. The zero value makes no cut.
+type CutOptions struct {
+	From Cutter
+	// Required makes the backup fail rather than go on without a cut.
+	Required bool
+	// Warn is told when the backup starts over, or goes on without a cut.
+	Warn func(message string)
+
+	// renewEvery is 30 s, except in tests.
+	renewEvery time.Duration
+}
+
+// Cut is the content of CutAttachment.
+type Cut struct {
+	// Time is the moment, by the clock of the router that made the cut.
+	Time time.Time `json:"time"`
+	// PauseMs is the longest for which a shard held writes back.
+	PauseMs int64 `json:"pause_ms"`
+}
+
+// Cut returns the moment of a backup, or nil if it is of none.
+func (a Attachments) Cut() *Cut {
+	var c Cut
+	if json.Unmarshal(a[CutAttachment], &c) != nil {
+		return nil
+	}
+	return &c
+}
+
+// maxRestarts bounds how often a backup starts over with another cut.
+const maxRestarts = 2
+
+// afterLoss returns the options with which a backup starts over after it has lost its cut.
+func (o CutOptions) afterLoss(restarts int, cause error) (next CutOptions, again bool) {
+	switch {
+	case restarts < maxRestarts:
+		o.Warn(fmt.Sprintf("the backup starts over with another cut: %v", cause))
+		return o, true
+	case o.Required:
+		return o, false
+	}
+	o.warnOfScan(cause)
+	return CutOptions{}, true
+}
+
+func (o CutOptions) warnOfScan(cause error) {
+	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
+}
+
+// scanCut is scan at a new cut, if the options and the cluster allow one.
+func (c *creation) scanCut(ctx context.Context, from Source) error {
+	o := c.options.Cut
+	delete(c.options.Attachments, CutAttachment)
+	if o.From == nil {
+		return c.scan(ctx, from, client.Range{})
+	}
+	cut, err := o.From.CreateCut(ctx)
+	if err != nil {
+		if o.Required || ctx.Err() != nil || isUnauthenticated(err) {
+			return errors.Join(fmt.Errorf("make a cut: %w", err), ctx.Err())
+		}
+		o.warnOfScan(err)
+		return c.scan(ctx, from, client.Range{})
+	}
+	defer o.hold(ctx, from, cut.Token)()
+	c.options.Attachments[CutAttachment], err = json.Marshal(Cut{Time: cut.Time.UTC(), PauseMs: cut.Pause.Milliseconds()})
+	if err != nil {
+		return err
+	}
+	return c.scan(ctx, from, client.Range{Cut: cut.Token})
+}
+
+func isUnauthenticated(err error) bool {
+	failed, ok := errors.AsType[*client.Error](err)
+	return ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED
+}
+
+// releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. Without it the cut expires.
+const releaseTimeout = 2 * time.Second
+
+// hold keeps a cut until release is called. A router does so only while it scans, and it ends a scan
+// that waits for a slow upload or a low rate. Any scan of all shards renews the cut (B5).
+func (o CutOptions) hold(ctx context.Context, from Source, token []byte) (release func()) {
+	holding, stop := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		due := time.NewTicker(o.renewEvery)
+		defer due.Stop()
+		for {
+			select {
+			case <-due.C:
+				for range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
+					break // the backup's own scan meets any error too
+				}
+			case <-holding.Done():
+				return
+			}
+		}
+	})
+	return func() {
+		stop()
+		renewing.Wait()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+		defer cancel()
+		_ = o.From.ReleaseCut(ctx, token)
+	}
+}
