@@ -29,25 +29,27 @@ const (
 // A cluster with TLS and users is backed up to a real S3 server, and restored into a new cluster.
 func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	server := startS3(t)
+	to, _, _ := protectedConsole(t)
 	from, _, _ := protectedConsole(t)
 	from.run("role add shop", "role grant shop read,write shop/", "kv put shop/1 apple", "kv put other 1",
 		"config set store.down-after 30m", "config set placement.isolation zone", "quota set --cluster --keys 1000")
 	from.save("ann", "user add ann --role shop --generate-password")
 	from.save("token", "token create ann ci")
 	from.save("reader", "user add reader --role readonly --generate-password")
+	from.expect("backup create @partial --users --user reader --password-file @reader", 0, "warning: the backup will hold no users")
+	from.expect("backup ls @partial", 0, "keys,settings\n")
 	server.awaitBucket()
+	server.checkErrors(from)
+	server.awaitWrites()
 
 	at := " s3://" + s3Bucket + "/monday" + server.flags
 	from.expect("backup create --users"+at, 0, "holds keys, settings, users")
 	from.expect("backup create"+at, 1, "holds a backup already")
 	from.expect("backup ls --verify"+at, 0, "verified")
-	from.expect("backup create @partial --users --user reader --password-file @reader", 0, "warning: the backup will hold no users")
-	from.expect("backup ls @partial", 0, "keys,settings\n")
-	server.checkErrors(from)
 	server.checkInterruptions(from)
 	killAll(from.all()...)
 
-	to, _, _ := protectedConsole(t)
+	t.Setenv("MIRUVOR_PROFILE", to.dir+"/profile")
 	to.expect("backup restore --users "+from.dir+"/partial", 6, "holds no users")
 	to.expect("backup restore --users --dry-run"+at, 0, "would be applied: user ann")
 	to.expect("backup restore --no-keys --users --existing fail --dry-run"+at, 0, "not applied: setting store.down-after=30m0s: --settings applies it")
@@ -74,6 +76,8 @@ type s3Server struct {
 	client *minio.Client
 	// flags lead miructl to the port with TLS.
 	flags string
+	// master is the address of the part that assigns space.
+	master string
 }
 
 // startS3 starts a server on loopback, and puts its credentials into the environment.
@@ -98,7 +102,7 @@ func startS3(t *testing.T) s3Server {
 			t.Cleanup(func() { os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%d.sock", service, ports[i])) })
 		}
 	}
-	t.Setenv("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1") // a new server waits 15 s before it makes a second volume
+	t.Setenv("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1") // further volumes would take seconds
 	(&process{t: t, spec: proc.Spec{Name: "weed", Path: weed, Args: args, Log: dir + "/log"}}).start()
 
 	t.Setenv("AWS_ACCESS_KEY_ID", s3KeyID)
@@ -111,7 +115,7 @@ func startS3(t *testing.T) s3Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s3Server{t, client, fmt.Sprintf(" --s3-endpoint https://127.0.0.1:%d --s3-region %s --s3-ca %s", ports[1], s3Region, files.CA)}
+	return s3Server{t, client, fmt.Sprintf(" --s3-endpoint https://127.0.0.1:%d --s3-region %s --s3-ca %s", ports[1], s3Region, files.CA), fmt.Sprint("127.0.0.1:", ports[3])}
 }
 
 func findWeed(t *testing.T) string {
@@ -134,6 +138,18 @@ func (s s3Server) awaitBucket() {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
 	defer cancel()
 	eventually(s.t, 2*time.Minute, "the S3 server", func() error { return s.client.MakeBucket(ctx, s3Bucket, minio.MakeBucketOptions{}) })
+}
+
+// awaitWrites waits out the server's warm-up of 15 s, in which it takes only one write.
+func (s s3Server) awaitWrites() {
+	eventually(s.t, 2*time.Minute, "the S3 server to take writes", func() error {
+		for range 2 {
+			if page, err := get("http://" + s.master + "/dir/assign?collection=" + s3Bucket); err != nil || !strings.Contains(page.body, `"fid"`) {
+				return fmt.Errorf("%s, %v", page.body, err)
+			}
+		}
+		return nil
+	})
 }
 
 func (s s3Server) checkErrors(c console) {
