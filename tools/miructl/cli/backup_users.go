@@ -56,7 +56,8 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 		var stop error
 		var sent bool
 		changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
-			if changes, stop = backup.MergeUsers(p, saved, r.options.Existing, caller); stop == nil && !(write && anyApplied(changes)) {
+			changes, stop = backup.MergeUsers(p, saved, r.options.Existing, caller)
+			if stop == nil && (!write || !anyApplied(changes)) {
 				stop = errNoChange
 			}
 			sent = sent || stop == nil
