@@ -47,7 +47,8 @@ type bank struct {
 	unsynced bool
 	// onStep, if set, is called when a store answers a step that needs a sync, in the middle of an
 	// event. It must only schedule what it does.
-	onStep func(kind request.Kind, id ident.ShardID, n *node)
+	onStep func(kind request.Kind, n *node)
+	gates  []*gate // of a scene
 
 	counts TransactionCounts
 }
@@ -69,9 +70,10 @@ type TransactionCounts struct {
 
 // The stores' timing of transactions, which fits elections of 100 to 200 ms.
 const (
-	lockWait     = 50 * millisecond
-	abandonAfter = 200 * millisecond
-	drainLimit   = 100 * millisecond
+	lockWait      = 50 * millisecond
+	abandonAfter  = 200 * millisecond
+	announceEvery = 80 * millisecond
+	drainLimit    = 100 * millisecond
 )
 
 // drawBank makes a run small, since many such runs are needed.
@@ -93,9 +95,8 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 		s.members = append(s.members, w.rng.Perm(s.stores)[:s.replicas])
 	}
 	s.latency = min(s.latency, 3*millisecond)
-	if w.odds(0.7) { // more calls fit into the run
-		s.latency, s.workerDelay, s.applierDelay = 500*microsecond, 100*microsecond, min(s.applierDelay, millisecond)
-		s.syncDelay, s.readerDelay = min(s.syncDelay, 2*millisecond), min(s.readerDelay, millisecond)
+	if w.odds(0.7) {
+		s.speedUp()
 	}
 	if w.odds(0.8) {
 		w.releases.level = level.Newest
@@ -104,6 +105,23 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 	w.releases.finishing = true
 	if p.shape != nil {
 		p.shape(w, s)
+	}
+}
+
+// speedUp lets more calls fit into a run.
+func (s *shape) speedUp() {
+	s.latency, s.workerDelay, s.applierDelay = 500*microsecond, 100*microsecond, min(s.applierDelay, millisecond)
+	s.syncDelay, s.readerDelay = min(s.syncDelay, 2*millisecond), min(s.readerDelay, millisecond)
+}
+
+// separateShards gives each shard stores of its own.
+func (s *shape) separateShards(replicas int) {
+	s.replicas, s.stores = replicas, replicas*s.shards
+	for i := range s.members {
+		s.members[i] = nil
+		for m := range replicas {
+			s.members[i] = append(s.members[i], i*replicas+m)
+		}
 	}
 }
 
@@ -127,7 +145,7 @@ func evenRange(i, shards int) *metapb.HashRange {
 
 // configure gives a store the timing of a bank.
 func (b *bank) configure(c *store.Config) {
-	c.Announce = b.announced
+	c.Announce, c.AnnounceEvery = b.announced, announceEvery.duration()
 	c.LockWait, c.AbandonedAfter, c.MaxDrain = lockWait.duration(), abandonAfter.duration(), drainLimit.duration()
 }
 
@@ -172,7 +190,7 @@ func (b *bank) served(f *flight, n *node, sent *kvpb.Request) {
 	}
 	synced := slices.Contains([]request.Kind{request.TxnPrepare, request.TxnDecide, request.TxnAbort, request.TxnFinish}, kind)
 	if synced && b.onStep != nil {
-		b.onStep(kind, id, n)
+		b.onStep(kind, n)
 	}
 	if !synced && f.call != nil {
 		f.call.unsynced = append(f.call.unsynced, unsyncedResponse{n, id, n.reached(id).index, b.now})

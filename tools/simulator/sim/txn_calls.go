@@ -23,9 +23,10 @@ type bankCall struct {
 	// expected are the values that its conditions demand, "" for an absent key.
 	expected map[*kvpb.Condition]string
 
-	began, ended Time
-	outcome      outcome
-	answer       *kvpb.TxnResponse
+	began, ended  Time
+	outcome       outcome
+	answer        *kvpb.TxnResponse
+	answersDiffer bool // a repeat was told another result
 
 	// unsynced are the responses to it that a power failure may take back. If one does, the call is
 	// excused, and checked like one whose outcome is unknown.

@@ -121,6 +121,8 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 		return nil
 	case c.outcome != answered || c.excused:
 		return b.unknownSteps(c)
+	case c.answersDiffer:
+		b.fail("%v was repeated in its session, and got two different results", c)
 	case c.options.Quiet:
 		return b.quietSteps(c)
 	}

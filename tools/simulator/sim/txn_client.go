@@ -27,7 +27,21 @@ func (t *teller) next() {
 	if t.idle = b.closed; t.idle {
 		return
 	}
-	t.do(b.drawCall(), func() { b.after(b.between(millisecond, b.pause), t.next) })
+	c := b.drawCall()
+	t.do(c, func() {
+		if c.writes() && c.kind == transaction && b.odds(0.3) {
+			b.after(microsecond, func() { t.readBack(c) })
+			return
+		}
+		b.after(b.between(millisecond, b.pause), t.next)
+	})
+}
+
+// readBack reads a key of a transaction that may not be finished yet.
+func (t *teller) readBack(c *bankCall) {
+	b := t.bank
+	key := write.TxnKey(&kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{pick(b.World, c.txn.ThenOps...)}})
+	t.do(b.reading(pick(b.World, plainCall, keyScan), []string{string(key)}), t.next)
 }
 
 // do sends a call, most often in the teller's session.
@@ -36,12 +50,17 @@ func (t *teller) do(c *bankCall, then func()) {
 	switch {
 	case !c.writes(), c.kind == rangeDeletion:
 	case b.odds(0.7):
-		t.session.sequence++
-		c.session = &kvpb.Session{Client: t.session.client, Sequence: t.session.sequence, AnsweredBelow: t.session.sequence, FirstSentMs: b.clock()}
+		c.session = t.nextSession()
 	default: // as from Redis
 		c.options = transact.Options{NoVersions: true, Quiet: c.isTransfer() && b.odds(0.5)}
 	}
 	(&callRun{bank: b, call: c, then: then}).send()
+}
+
+func (t *teller) nextSession() *kvpb.Session {
+	s := &t.session
+	s.sequence++
+	return &kvpb.Session{Client: s.client, Sequence: s.sequence, AnsweredBelow: s.sequence, FirstSentMs: t.bank.clock()}
 }
 
 // callRun is a call in flight.
@@ -54,49 +73,54 @@ type callRun struct {
 }
 
 func (a *callRun) send() {
-	b, c := a.bank, a.call
+	b := a.bank
 	r := pick(b.World, b.routers...)
 	if !r.ready() {
 		a.retry()
 		return
 	}
-	a.sent++
-	a.open++
+	a.sendTo(r)
 	sent := a.sent
-	r.after(b.hop(), func() {
-		r.serve(c, func(response *kvpb.Response) {
-			response = proto.CloneOf(response)
-			if !b.odds(b.faults.loss) {
-				b.after(b.hop(), func() { a.receive(sent, response) })
-			}
-		})
-	})
-	b.after(pick(b.World, b.between(10*millisecond, 100*millisecond), 300*millisecond, 300*millisecond), func() {
+	b.after(pick(b.World, b.between(10*millisecond, 100*millisecond), 200*millisecond, 200*millisecond), func() {
 		if sent == a.sent {
 			a.retry()
 		}
 	})
 }
 
-// receive also takes the late answer of an earlier router.
+func (a *callRun) sendTo(r *router) {
+	a.sent++
+	a.open++
+	b, sent := a.bank, a.sent
+	r.after(b.hop(), func() {
+		r.serve(a.call, func(response *kvpb.Response) {
+			response = proto.CloneOf(response)
+			if !b.odds(b.faults.loss) {
+				b.after(b.hop(), func() { a.receive(sent, response) })
+			}
+		})
+	})
+}
+
+// receive also takes the response of an earlier router, and one after the teller has given up. The
+// checker holds them all to their word.
 func (a *callRun) receive(sent int, response *kvpb.Response) {
-	c := a.call
-	if c.outcome != pending {
-		return
-	}
-	d := response.GetError()
-	if d == nil {
-		c.answer = c.asTxn(response)
-		a.end(answered)
-		return
-	}
-	if d.Kind == kvpb.Kind_KIND_REFUSED {
+	c, d := a.call, response.GetError()
+	if d.GetKind() == kvpb.Kind_KIND_REFUSED {
 		a.open--
 	}
-	if d.Kind == kvpb.Kind_KIND_FAULT || d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT {
+	switch {
+	case d == nil && c.outcome == answered:
+		again := c.asTxn(response)
+		c.answersDiffer = c.answersDiffer || c.writes() && (again.Succeeded != c.answer.Succeeded || again.Applied != c.answer.Applied)
+	case d == nil:
+		c.answer = c.asTxn(response)
+		a.end(answered)
+	case d.Kind == kvpb.Kind_KIND_FAULT, d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT:
 		a.bank.fail("%v: %v", c, d)
-	}
-	if sent == a.sent {
+	case c.outcome == unknown && a.open == 0:
+		a.end(refused)
+	case sent == a.sent:
 		a.retry()
 	}
 }
@@ -125,13 +149,16 @@ func (a *callRun) resend() {
 
 func (a *callRun) end(f outcome) {
 	b, c := a.bank, a.call
+	first := c.outcome == pending
 	c.ended, c.outcome = b.now, f
 	b.mark('O', uint64(c.number), uint64(f))
 	b.tracef("%v ends: %v", c, c.answer)
 	if f == answered && !c.options.Quiet {
 		b.checkAnswer(c)
 	}
-	a.then()
+	if first {
+		a.then()
+	}
 }
 
 // serve runs a call on the router.
@@ -198,7 +225,7 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 
 // servePage scans or deletes the call's keys in one shard, and drops the others from the call.
 func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
-	route, prefix := pick(r.bank.World, r.cache.Table().Routes()...), notePrefix
+	route, prefix := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key), notePrefix
 	if isAccount(string(write.TxnKey(c.txn))) {
 		prefix = accountPrefix
 	}

@@ -46,8 +46,13 @@ func (r *router) launch(f *flight) {
 	r.after(0, f.try)
 }
 
+func (f *flight) kind() request.Kind { return request.KindOf(f.step.Request) }
+
 func (f *flight) try() {
 	r, b := f.router, f.router.bank
+	if b.holds(f) {
+		return
+	}
 	left := r.until(f.step.Deadline)
 	if left <= 0 {
 		f.fail(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the deadline has passed"))
@@ -63,18 +68,18 @@ func (f *flight) try() {
 		f.failed = 0
 	}
 	f.route = route
-	n := pick(b.World, b.nodes...)
-	if id := route.Candidate(f.failed); id != 0 && (f.tries > 0 || request.Stale(f.step.Request) == nil) {
-		n = b.nodes[id-1]
+	if f.tries == 0 && request.Stale(f.step.Request) != nil {
+		f.failed = b.rng.IntN(b.shape.replicas)
 	}
 	f.tries++
-	if !n.up() {
+	id := route.Candidate(f.failed)
+	if id == 0 || !b.nodes[id-1].up() {
 		f.retry(true)
 		return
 	}
 	sent := proto.CloneOf(f.step.Request)
 	sent.Id, sent.Target, sent.Session, sent.TimeoutMs = 1, route.Target, f.session, uint32(1+left/millisecond)
-	try, delay := f.tries, b.hop()
+	n, try, delay := b.nodes[id-1], f.tries, b.hop()
 	if b.odds(b.faults.late) {
 		delay = b.between(20*millisecond, 600*millisecond)
 	}

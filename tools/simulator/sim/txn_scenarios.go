@@ -17,28 +17,34 @@ type bankScenario struct {
 	chaos  bool // random faults follow
 }
 
-// bankScenarios take turns. Their number is odd, so that a campaign that takes every fourth seed
-// also meets all.
+// bankScenarios are those with random calls.
 func bankScenarios() []bankScenario {
-	power := bankScenario{name: "transactions with power failures", shape: anyPowerFailure, act: powerFailuresAfterSteps}
 	return []bankScenario{
 		{name: "transactions in chaos", act: (*bank).openWithFewFaults, chaos: true},
 		{name: "transactions with dying routers", act: dyingRouters},
 		{name: "transactions across splits", splits: true, act: transactionsAcrossSplits},
-		power,
+		{name: "transactions with power failures", shape: anyPowerFailure, act: powerFailuresAfterSteps},
 		{name: "transactions with skewed clocks", act: transactionsWithSkewedClocks},
 		{name: "transactions and splits with aimed faults", splits: true, act: func(b *bank) { b.openWithFewFaults(); splitWithAimedFaults(b.World) }},
 		{name: "transactions with faults after steps", act: faultsAfterSteps},
 	}
 }
 
+// bankPeriod is the number of seeds after which the scenarios repeat. Each scene has one of them, and
+// the random scenarios share the others. It is odd, so that a campaign that takes every fourth seed
+// also meets all.
+const bankPeriod = 49
+
 // bankScenarioOf returns nil for a seed without transactions over shards.
 func bankScenarioOf(seed uint64) *bankScenario {
 	if seed < TransactionSeeds || seed >= SplitSeeds {
 		return nil
 	}
-	all := bankScenarios()
-	return &all[(seed-TransactionSeeds)%uint64(len(all))]
+	slot, scenes, random := int((seed-TransactionSeeds)%bankPeriod), bankScenes(), bankScenarios()
+	if slot < len(scenes) {
+		return &scenes[slot]
+	}
+	return &random[(seed-TransactionSeeds)%uint64(len(random))]
 }
 
 func (p *bankScenario) scenario() scenario {
@@ -93,7 +99,7 @@ func transactionsWithSkewedClocks(b *bank) {
 // faultsAfterSteps aims faults at a store that has just answered a step.
 func faultsAfterSteps(b *bank) {
 	faults := &injector{world: b.World}
-	b.onStep = func(_ request.Kind, _ ident.ShardID, n *node) {
+	b.onStep = func(_ request.Kind, n *node) {
 		if b.odds(0.05) {
 			b.after(b.between(0, 5*millisecond), func() { faults.injectAt(n) })
 		}
@@ -106,6 +112,9 @@ func faultsAfterSteps(b *bank) {
 // anyPowerFailure prefers the settings under which a power failure can lose writes.
 func anyPowerFailure(w *World, s *shape) {
 	s.quorumLoss = true
+	if w.odds(0.3) {
+		s.separateShards(1)
+	}
 	s.disk = s.disk && w.odds(0.5)
 	if s.sync == store.SyncAlways && w.odds(0.5) {
 		s.sync = store.SyncNever
@@ -133,7 +142,7 @@ func powerFailuresAfterSteps(b *bank) {
 
 // awaitStep returns the next store that answers a step of a kind or a TxnAbort, or nil.
 func (b *bank) awaitStep(kind request.Kind) (by *node) {
-	b.onStep = func(k request.Kind, _ ident.ShardID, n *node) {
+	b.onStep = func(k request.Kind, n *node) {
 		if k == kind || k == request.TxnAbort {
 			by = n
 		}

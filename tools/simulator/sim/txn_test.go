@@ -16,10 +16,12 @@ func memoryDir(t *testing.T) string {
 	return dir
 }
 
+func allBankScenarios() []bankScenario { return append(bankScenes(), bankScenarios()...) }
+
 func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 	var sum Result
 	decided := map[string]int{}
-	for i := range uint64(3 * len(bankScenarios())) {
+	for i := range uint64(bankPeriod) {
 		r := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)})
 		if r.Failure != "" {
 			t.Fatalf("seed %d (%s): %s", r.Seed, r.Scenario, r.Failure)
@@ -27,9 +29,9 @@ func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 		decided[bankScenarioOf(r.Seed).name] += r.Decided
 		sum.add(&r)
 	}
-	for name, count := range decided {
-		if count == 0 {
-			t.Errorf("%q decides no transaction", name)
+	for _, p := range allBankScenarios() {
+		if decided[p.name] == 0 {
+			t.Errorf("%q decides no transaction", p.name)
 		}
 	}
 	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Splits == 0 || sum.Recovered == 0 {
@@ -39,6 +41,7 @@ func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 
 func TestTwoRunsOfASeedWithTransactionsAreTheSame(t *testing.T) {
 	for i := range uint64(len(bankScenarios())) {
+		i += bankPeriod - uint64(len(bankScenarios()))
 		first := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)})
 		if second := Run(TransactionSeeds+i, Options{Dir: memoryDir(t)}); first != second {
 			t.Errorf("%+v and %+v", first, second)
@@ -48,7 +51,7 @@ func TestTwoRunsOfASeedWithTransactionsAreTheSame(t *testing.T) {
 
 func TestOrdinaryCampaignsRunEveryScenarioWithTransactions(t *testing.T) {
 	missing := map[string]bool{}
-	for _, p := range bankScenarios() {
+	for _, p := range allBankScenarios() {
 		missing[p.name] = true
 	}
 	for _, seed := range (&Campaign{From: 1, Seeds: 200}).seeds() {

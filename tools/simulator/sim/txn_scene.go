@@ -1,0 +1,180 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// bankScene leads a few calls into one situation that random faults seldom reach. It holds requests
+// back in their routers, and fails the run if it does not get there. The checks at the end of the
+// run then judge what the calls saw.
+//
+// A scene has two shards. A transaction that writes in both has its home in the first.
+type bankScene struct{ *bank }
+
+// The shards of a scene.
+const (
+	homeShard  = targetShard
+	otherShard = targetShard + 1
+)
+
+// directed makes a scenario of a scene.
+func directed(name string, act func(s bankScene)) bankScenario {
+	return bankScenario{name: name, shape: calmBank, act: func(b *bank) {
+		b.limit = 3 * second
+		for i := range b.accounts {
+			b.accounts[i] = b.moveInto(b.accounts[i], ident.ShardID(1+i%2))
+		}
+		for i := range b.notes {
+			b.notes[i] = b.moveInto(b.notes[i], ident.ShardID(1+i%2))
+		}
+		s := bankScene{b}
+		s.awaitLeaders()
+		s.open(0)
+		s.run(s.transfer(s.accounts[4:])) // the routers learn the leaders
+		s.advance(2 * forgetEvery)
+		act(s)
+		s.release(b.gates...)
+		s.awaitLeaders()
+		s.await("the first router runs", func() bool { return s.routers[0].ready() })
+		s.run(s.reading(transaction, s.accounts))
+		s.await("all calls have ended", func() bool {
+			return !slices.ContainsFunc(s.calls, func(c *bankCall) bool { return c.outcome == pending })
+		})
+	}}
+}
+
+// calmBank is fast, and has two shards on the same stores or on different ones.
+func calmBank(w *World, s *shape) {
+	w.releases.level = level.Newest
+	s.speedUp()
+	s.moves, s.quorumLoss, s.tinyLog, s.retain = false, false, false, 1<<20
+	s.shards, s.replicas, s.stores, s.members = 2, 3, 3, [][]int{w.rng.Perm(3), w.rng.Perm(3)}
+	if w.odds(0.5) {
+		s.separateShards(1)
+	}
+}
+
+// moveInto extends a key until it lies in a shard.
+func (b *bank) moveInto(key string, id ident.ShardID) string {
+	for !inRange(b.pd.records[id-1].Range, key) {
+		key += "+"
+	}
+	return key
+}
+
+// gate holds flights back before their next try.
+type gate struct {
+	matches func(*flight) bool
+	held    []*flight
+}
+
+// holds reports whether a gate has taken the flight.
+func (b *bank) holds(f *flight) bool {
+	i := slices.IndexFunc(b.gates, func(g *gate) bool { return g.matches(f) })
+	if i >= 0 {
+		b.gates[i].held = append(b.gates[i].held, f)
+	}
+	return i >= 0
+}
+
+func (s bankScene) holdIf(matches func(*flight) bool) *gate {
+	g := &gate{matches: matches}
+	s.gates = append(s.gates, g)
+	return g
+}
+
+func (s bankScene) hold(kinds ...request.Kind) *gate {
+	return s.holdIf(func(f *flight) bool { return slices.Contains(kinds, f.kind()) })
+}
+
+// release removes gates. Another may take their flights.
+func (s bankScene) release(gates ...*gate) {
+	for _, g := range slices.Clone(gates) {
+		s.gates = slices.DeleteFunc(s.gates, func(other *gate) bool { return other == g })
+		for _, f := range g.held {
+			f.router.after(0, f.try)
+		}
+		g.held = nil
+	}
+}
+
+func (s bankScene) await(what string, holds func() bool) {
+	if !s.until(sceneTimeout, holds) {
+		s.fail("the scenario waits in vain until %s", what)
+	}
+}
+
+func (s bankScene) awaitHeld(g *gate) {
+	s.await("a request is held", func() bool { return len(g.held) > 0 })
+}
+
+func (s bankScene) awaitEnd(c *bankCall) {
+	s.await(fmt.Sprint(c, " ends"), func() bool { return c.outcome != pending })
+}
+
+// awaitAnswered waits until a store answers a step.
+func (s bankScene) awaitAnswered(kind request.Kind) {
+	answered := false
+	s.onStep = func(k request.Kind, _ *node) { answered = answered || k == kind }
+	s.await(fmt.Sprint("a store answers a request of kind ", kind), func() bool { return answered })
+	s.onStep = nil
+}
+
+// begin sends a call through the first router. Its client does not time out.
+func (s bankScene) begin(c *bankCall) *callRun {
+	a := &callRun{bank: s.bank, call: c, then: func() {}}
+	a.sendTo(s.routers[0])
+	return a
+}
+
+// run makes a call, and returns a moment after its end.
+func (s bankScene) run(c *bankCall) {
+	s.begin(c)
+	s.awaitEnd(c)
+	s.advance(microsecond)
+}
+
+// set returns a transaction that writes keys blindly. An account keeps its balance. The answer does
+// not wait for TxnFinish.
+func (s bankScene) set(keys ...string) *bankCall {
+	c := s.newCall(transaction)
+	c.options = transact.Options{NoVersions: true}
+	for _, key := range keys {
+		c.txn.ThenOps = append(c.txn.ThenOps, s.putOp(key, accountValue(c.number, balance(s.newest(key).value))))
+	}
+	return c
+}
+
+// pay returns a transfer of an amount. It closes the first account if that empties it.
+func (s bankScene) pay(from, to string, amount int64) *bankCall {
+	c := s.newCall(transaction)
+	c.options = transact.Options{NoVersions: true}
+	debit := deleteOp(from)
+	if left := balance(c.compare(s.bank, from)) - amount; left != 0 {
+		debit = s.putOp(from, accountValue(c.number, left))
+	}
+	c.txn.ThenOps = []*kvpb.TxnOp{debit, s.putOp(to, accountValue(c.number, balance(c.compare(s.bank, to))+amount))}
+	return c
+}
+
+func (s bankScene) storesOf(id ident.ShardID) (nodes []*node) {
+	for _, m := range s.shape.members[id-1] {
+		nodes = append(nodes, s.nodes[m])
+	}
+	return nodes
+}
+
+// restart kills the stores of a shard, and starts them at once.
+func (s bankScene) restart(id ident.ShardID) {
+	for _, n := range s.storesOf(id) {
+		n.crash()
+		n.start()
+	}
+}

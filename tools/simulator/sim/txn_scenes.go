@@ -1,0 +1,234 @@
+package sim
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// In these scenes, even accounts and notes lie in homeShard, and odd ones in otherShard.
+
+func bankScenes() []bankScenario {
+	return []bankScenario{
+		powerScene("power failure after a prepare", powerFailureAfterPrepare),
+		powerScene("power failure after a decision", powerFailureAfterDecision),
+		powerScene("power failure after an abort", powerFailureAfterAbort),
+		powerScene("power failure after a repeat", powerFailureAfterRepeat),
+		powerScene("power failure after a finish", powerFailureAfterFinish),
+		directed("reads between commit and finish", readsBeforeFinish),
+		directed("stale read after a restart", staleReadAfterRestart),
+		directed("fetch that waits for a lock", fetchBehindLock),
+		directed("account that comes and goes during a read", absentInBothFetches),
+		directed("expiry under a shared lock", expiryUnderSharedLock),
+		directed("late copy of a prepare", latePrepare),
+		directed("first attempt after its retry", slowFirstAttempt),
+		directed("commit forgotten before its router knows", forgottenCommit),
+		splitScene("home splits before the finish", homeSplits),
+	}
+}
+
+// powerScene gives each shard its own machines, so that one can lose what the other keeps.
+func powerScene(name string, act func(s bankScene)) bankScenario {
+	p := directed(name, act)
+	p.shape = func(w *World, s *shape) {
+		calmBank(w, s)
+		anyPowerFailure(w, s)
+		s.separateShards(pick(w, 1, 1, 3))
+		if s.sync == store.SyncInterval && w.odds(0.5) {
+			s.sync = store.SyncNever
+		}
+	}
+	return p
+}
+
+func splitScene(name string, act func(s bankScene)) bankScenario {
+	p := directed(name, act)
+	p.splits = true
+	return p
+}
+
+// powerFailureAfterPrepare strikes the other shard once the transfer has committed (X22).
+func powerFailureAfterPrepare(s bankScene) {
+	s.hold(request.TxnFinish)
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.failPower(s.storesOf(otherShard)...)
+}
+
+// powerFailureAfterDecision strikes the home once the other part is finished.
+func powerFailureAfterDecision(s bankScene) {
+	forgets := s.hold(request.TxnForget)
+	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.awaitHeld(forgets)
+	s.failPower(s.storesOf(homeShard)...)
+}
+
+// powerFailureAfterAbort strikes the home after a reader has had the transfer aborted and its part
+// dropped. Then its TxnDecide arrives.
+func powerFailureAfterAbort(s bankScene) {
+	decides := s.hold(request.TxnDecide)
+	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.awaitHeld(decides)
+	s.run(s.reading(plainCall, s.accounts[1:2]))
+	s.failPower(s.storesOf(homeShard)...)
+}
+
+// powerFailureAfterRepeat lets a reader ask the home for a commit whose sync has not ended.
+func powerFailureAfterRepeat(s bankScene) {
+	for _, n := range s.storesOf(homeShard) {
+		n.pause(syncerLoop)
+	}
+	s.advance(s.shape.syncDelay) // a turn may be scheduled already
+	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.await("the home commits", func() bool { return !s.newest(s.accounts[0]).deleted })
+	s.begin(s.reading(plainCall, s.accounts[1:2]))
+	s.advance(2 * lockWait)
+	s.failPower(s.storesOf(homeShard)...)
+}
+
+// powerFailureAfterFinish strikes the other shard once the home has forgotten the commit.
+func powerFailureAfterFinish(s bankScene) {
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.advance(forgetEvery + 20*millisecond)
+	s.failPower(s.storesOf(otherShard)...)
+}
+
+// readsBeforeFinish reads a key of a transaction that is acknowledged and not finished (X6).
+func readsBeforeFinish(s bankScene) {
+	s.hold(request.TxnFinish)
+	s.run(s.set(s.notes[0], s.notes[1]))
+	for _, kind := range []callKind{plainCall, keyScan, transaction} {
+		s.begin(s.reading(kind, s.notes[1:2]))
+	}
+	s.advance(s.between(10*millisecond, 2*lockWait))
+}
+
+// staleReadAfterRestart asks a replica that has recent state, and has applied nothing since its start.
+func staleReadAfterRestart(s bankScene) {
+	s.hold(request.TxnFinish)
+	s.run(s.set(s.accounts[0], s.accounts[1]))
+	s.advance(3 * staleAge)
+	s.run(s.set(s.notes[1]))
+	s.restart(otherShard)
+	s.begin(s.reading(staleRead, s.accounts[1:2]))
+	s.advance(20 * millisecond)
+}
+
+// fetchBehindLock changes two keys while a read of one shard waits for a third. It sees the later
+// change and not the earlier one, which is not finished, so one Fetch must not suffice (X12).
+func fetchBehindLock(s bankScene) {
+	first := s.set(s.notes[0], s.accounts[1])
+	awaited := s.holdIf(func(f *flight) bool { return f.kind() == request.TxnFinish && f.call == first })
+	s.holdIf(func(f *flight) bool { return f.kind() == request.TxnFinish && f.call != first })
+	s.run(first)
+	s.begin(s.reading(transaction, []string{s.accounts[1], s.notes[1], s.notes[3]}))
+	s.advance(5 * millisecond)
+	s.run(s.set(s.notes[2], s.notes[1]))
+	s.run(s.set(s.notes[3]))
+	s.release(awaited)
+	s.advance(20 * millisecond)
+}
+
+// absentInBothFetches opens an account after its first Fetch, and closes it before its second. The
+// other shard is read twice in between. A restart may then erase the memory of the removal (X12).
+func absentInBothFetches(s bankScene) {
+	fetches := func(id ident.ShardID, second bool) *gate {
+		return s.holdIf(func(f *flight) bool {
+			return f.kind() == request.Fetch && f.step.Pin.Shard == id && f.step.Request.GetFetch().OmitValues == second
+		})
+	}
+	firstOfOther, secondOfHome := fetches(otherShard, false), fetches(homeShard, true)
+	s.begin(s.reading(transaction, s.accounts))
+	s.advance(20 * millisecond)
+	s.run(s.pay(s.accounts[1], s.accounts[0], 5))
+	s.release(firstOfOther)
+	s.awaitHeld(secondOfHome)
+	s.advance(20 * millisecond)
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	if s.odds(0.7) {
+		s.advance(30 * millisecond) // until the followers have applied it
+		s.restart(homeShard)
+	}
+}
+
+// expiryUnderSharedLock lets a record expire that an undecided transaction has compared. Another one
+// must not both miss the record and precede that transaction (X3).
+func expiryUnderSharedLock(s bankScene) {
+	expiring := s.set(s.notes[1])
+	expiring.txn.ThenOps[0].GetWrite().GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 30}}
+	s.run(expiring)
+	decides := s.hold(request.TxnDecide)
+	relying := s.set(s.notes[0])
+	relying.compare(s.bank, s.notes[1])
+	s.begin(relying)
+	s.awaitHeld(decides)
+	s.advance(40 * millisecond)
+	s.begin(s.reading(transaction, s.notes[:2]))
+	s.advance(25 * millisecond)
+}
+
+// latePrepare delivers a TxnPrepare again after its part is finished, while the home still has the
+// commit (X10).
+func latePrepare(s bankScene) {
+	prepares, forgets := s.hold(request.TxnPrepare), s.hold(request.TxnForget)
+	s.begin(s.set(s.notes[0], s.notes[1]))
+	s.awaitHeld(prepares)
+	if s.failure != "" {
+		return
+	}
+	late := *prepares.held[0]
+	late.write, late.respond = nil, func(*kvpb.Response) {}
+	s.release(prepares)
+	s.awaitHeld(forgets)
+	late.try()
+	s.advance(10 * millisecond)
+	s.run(s.reading(plainCall, s.notes[1:2]))
+}
+
+// slowFirstAttempt tells a retry that its branch is rolled back, removes the cause, and then lets the
+// first attempt go on (X10).
+func slowFirstAttempt(s bankScene) {
+	c := s.set(s.notes[0], s.notes[1])
+	c.guarded(s.bank, c.txn.ThenOps[1])
+	c.session = s.newTeller().nextSession()
+	s.run(s.set(s.notes[1]))
+	slow := s.holdIf(func(f *flight) bool { return f.call == c && f.router == s.routers[0] })
+	s.begin(c).sendTo(s.routers[1])
+	s.awaitEnd(c)
+	removal := s.newCall(transaction)
+	removal.txn.ThenOps = []*kvpb.TxnOp{deleteOp(s.notes[1])}
+	s.run(removal)
+	s.release(slow)
+	s.advance(30 * millisecond)
+}
+
+// forgottenCommit loses the answer to a TxnDecide. Its router asks only when the commit has been
+// listed, finished and forgotten, and then has no time for another attempt (X9, X10).
+func forgottenCommit(s bankScene) {
+	s.limit = 2 * abandonAfter
+	s.routers[0].dead = true // its successor has the new limit
+	s.startRouter(0)
+	c := s.pay(s.accounts[0], s.accounts[1], 5)
+	decides := s.hold(request.TxnDecide)
+	s.begin(c)
+	s.awaitHeld(decides)
+	s.release(decides)
+	repeats := s.holdIf(func(f *flight) bool { return f.call == c && f.tries > 0 && f.kind() == request.TxnDecide })
+	s.hold(request.TxnPrepare)
+	s.faults.loss = 1
+	s.awaitAnswered(request.TxnDecide)
+	s.faults.loss = 0
+	s.advance(2 * s.limit)
+	s.release(repeats)
+	s.advance(s.limit)
+}
+
+// homeSplits splits the home of a commit whose router has died. A child must report it (X11).
+func homeSplits(s bankScene) {
+	s.hold(request.TxnAbort, request.TxnFinish)
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.routers[0].die()
+	if !s.beginSplit(homeShard) || !s.awaitSplit(homeShard, stateDone, sceneTimeout) {
+		s.fail("the home does not split: %s", s.unfinishedSplit())
+	}
+}
