@@ -145,6 +145,7 @@ func evenRange(i, shards int) *metapb.HashRange {
 
 // configure gives a store the timing of a bank.
 func (b *bank) configure(c *store.Config) {
+	c.CutPause, c.CutWait, c.PinLifetime = cutPause.duration(), cutWait.duration(), pinLifetime.duration()
 	c.Announce, c.AnnounceEvery = b.announced, announceEvery.duration()
 	c.LockWait, c.AbandonedAfter, c.MaxDrain = lockWait.duration(), abandonAfter.duration(), drainLimit.duration()
 }
@@ -174,6 +175,11 @@ func (b *bank) open(tellers int) {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, b.pause), t.next)
+	}
+	if tellers > 0 && b.odds(0.4) {
+		t := b.newTeller()
+		b.tellers = append(b.tellers, t)
+		b.after(b.between(0, 100*millisecond), t.backUp)
 	}
 }
 

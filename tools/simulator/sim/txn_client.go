@@ -133,7 +133,11 @@ func (a *callRun) retry() {
 	case c.outcome != pending:
 	case safe && b.now-c.began < b.callTimeout() && !b.closed:
 		a.sent++ // cancels the timeout
-		b.after(b.between(millisecond, 20*millisecond), a.resend)
+		pause := 20 * millisecond
+		if c.kind == backupCut { // shards rest after a pause
+			pause = 200 * millisecond
+		}
+		b.after(b.between(millisecond, pause), a.resend)
 	case a.open == 0:
 		a.end(refused)
 	default:
@@ -172,6 +176,8 @@ func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 		r.launch(&flight{step: step, call: c, respond: respond})
 	case keyScan, rangeDeletion:
 		r.servePage(c, respond)
+	case backupCut:
+		r.serveCut(c, respond)
 	}
 }
 

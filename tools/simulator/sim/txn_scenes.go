@@ -25,6 +25,10 @@ func bankScenes() []bankScenario {
 		directed("first attempt after its retry", slowFirstAttempt),
 		directed("commit forgotten before its router knows", forgottenCommit),
 		splitScene("home splits before the finish", homeSplits),
+		directed("writes between two pins", writesBetweenPins),
+		directed("commit after the drain of a cut", commitAfterDrain),
+		replicatedScene("cut at a deposed leader", deposedLeaderPins),
+		directed("pin lost during a backup", pinLostDuringBackup),
 	}
 }
 
@@ -38,6 +42,16 @@ func powerScene(name string, act func(s bankScene)) bankScenario {
 		if s.sync == store.SyncInterval && w.odds(0.5) {
 			s.sync = store.SyncNever
 		}
+	}
+	return p
+}
+
+// replicatedScene gives each shard three stores of its own.
+func replicatedScene(name string, act func(s bankScene)) bankScenario {
+	p := directed(name, act)
+	p.shape = func(w *World, s *shape) {
+		calmBank(w, s)
+		s.separateShards(3)
 	}
 	return p
 }

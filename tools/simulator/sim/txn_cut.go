@@ -1,0 +1,186 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/cut"
+	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// A backup runs on the real router/cut. The checker takes it for a transaction that reads all keys.
+// It must therefore have the sum, and of each teller's writes the first few and no later one.
+
+// The stores' timing of backups.
+const (
+	cutPause    = 50 * millisecond
+	cutWait     = 700 * millisecond
+	pinLifetime = 300 * millisecond
+)
+
+// backUp makes one backup after another.
+func (t *teller) backUp() {
+	b := t.bank
+	if t.idle = b.closed; t.idle {
+		return
+	}
+	t.do(b.reading(backupCut, b.keys()), func() { b.after(b.between(20*millisecond, 200*millisecond), t.backUp) })
+}
+
+// backup is a cut that a router makes and reads.
+type backup struct {
+	router  *router
+	call    *bankCall
+	respond func(*kvpb.Response)
+	maker   *cut.Maker // nil once it has a result
+	cut     *cut.Cut
+	records []*kvpb.Record
+}
+
+func (r *router) serveCut(c *bankCall, respond func(*kvpb.Response)) {
+	config := cut.Config{
+		DrainTimeout: (2 * drainLimit).duration(), StepTimeout: r.bank.limit.duration(),
+		FirstBackoff: (20 * millisecond).duration(), MaxBackoff: (100 * millisecond).duration(), Random: r.bank.rng.Uint64,
+	}
+	k := &backup{router: r, call: c, respond: respond, maker: cut.NewMaker(config, r.now().Add((100 * millisecond).duration()))}
+	k.advance()
+}
+
+func (k *backup) advance() {
+	r, maker := k.router, k.maker
+	if maker == nil {
+		return
+	}
+	work := maker.Next(r.now(), r.cache.Table())
+	for _, s := range work.Steps {
+		f := k.flightOf(s)
+		f.respond = func(response *kvpb.Response) {
+			maker.Answered(s, response)
+			k.advance()
+		}
+		f.moved = func(*kvpb.ErrorDetail) {
+			maker.Moved(s)
+			k.advance()
+		}
+		r.launch(f)
+	}
+	if !work.WakeAt.IsZero() {
+		r.after(r.until(work.WakeAt), k.advance)
+	}
+	if work.Result == nil {
+		return
+	}
+	k.maker, k.cut = nil, work.Result.Cut
+	if k.cut == nil {
+		k.respond(kvpb.ErrorResponse(work.Result.Err))
+		return
+	}
+	r.after(r.bank.between(0, 40*millisecond), func() { k.read(k.cut.Pins, nil) })
+}
+
+func (k *backup) flightOf(s *cut.Step) *flight {
+	return &flight{step: &transact.Step{Request: s.Request, Pin: s.Pin, Deadline: s.Deadline}, store: s.Store, call: k.call, respond: func(*kvpb.Response) {}}
+}
+
+// read scans the pins one after another, the first from a key on.
+func (k *backup) read(pins []cut.Pin, from []byte) {
+	r := k.router
+	if len(pins) == 0 {
+		r.bank.counts.Cuts++
+		k.end(k.call.answerFrom(k.records))
+		return
+	}
+	page := k.cut.Page(pins[0], &kvpb.ScanPageRequest{Start: from, Limit: 4})
+	f := k.flightOf(&cut.Step{Request: page, Pin: parts.Pin{Shard: pins[0].Shard}, Store: pins[0].Store, Deadline: r.now().Add(r.bank.limit.duration())})
+	f.respond = func(response *kvpb.Response) {
+		got := response.GetPinPage()
+		k.records = append(k.records, got.GetRecords()...)
+		switch {
+		case got == nil:
+			k.end(response)
+		case got.More:
+			k.read(pins, append(slices.Clone(got.Last), 0))
+		default:
+			k.read(pins[1:], nil)
+		}
+	}
+	r.launch(f)
+}
+
+func (k *backup) end(response *kvpb.Response) {
+	for _, s := range k.cut.Releases(k.router.now().Add(tryTimeout.duration())) {
+		k.router.launch(k.flightOf(s))
+	}
+	k.respond(response)
+}
+
+// The scenes of backups follow. A cut that they defeat is made again.
+
+// holdCutStep holds one step of cuts at some shards.
+func (s bankScene) holdCutStep(step kvpb.CutStep, shards ...ident.ShardID) *gate {
+	return s.holdIf(func(f *flight) bool {
+		return f.step.Request.GetCutStep().GetStep() == step && slices.Contains(shards, f.step.Pin.Shard)
+	})
+}
+
+// beginBackup begins a backup, and waits until a gate holds it.
+func (s bankScene) beginBackup(g *gate) {
+	s.begin(s.reading(backupCut, s.keys()))
+	s.awaitHeld(g)
+}
+
+// writesBetweenPins writes to the first shard after its pin, and then to the second before its pin (B3).
+func writesBetweenPins(s bankScene) {
+	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, otherShard)
+	s.holdCutStep(kvpb.CutStep_CUT_STEP_CONFIRM, otherShard)
+	s.beginBackup(pins)
+	s.advance(10 * millisecond)
+	s.run(s.set(s.notes[0]))
+	s.run(s.set(s.notes[1]))
+	s.release(pins)
+	s.advance(15 * millisecond)
+}
+
+// commitAfterDrain commits a transfer between drain and pin, and keeps its other part prepared (B3).
+func commitAfterDrain(s bankScene) {
+	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
+	s.beginBackup(pins)
+	s.hold(request.TxnFinish)
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.release(pins)
+	s.advance(cutPause)
+}
+
+// deposedLeaderPins cuts a leader off after its drain. It pins a state that lacks a write of its
+// successor, and the other shard pins a later write (B3).
+func deposedLeaderPins(s bankScene) {
+	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
+	s.beginBackup(pins)
+	s.advance(20 * millisecond) // until it has applied all its entries
+	deposed := s.leader(homeShard)
+	if deposed == nil {
+		return
+	}
+	deposed.ticksPaused = true
+	s.network.isolate(deposed.id)
+	s.await("another store leads", func() bool { return s.leader(homeShard) != deposed })
+	if successor, cache := s.leader(homeShard), &s.routers[0].cache; successor != nil {
+		cache.Confirm(cache.Table().Shard(homeShard), successor.id) // a write in its log would keep it from pinning
+	}
+	s.run(s.set(s.notes[0]))
+	s.run(s.set(s.notes[1]))
+	s.release(pins)
+	s.advance(cutPause)
+	deposed.ticksPaused = false
+	s.network.heal()
+}
+
+// pinLostDuringBackup lets the second pin lapse after the first is read, and a transfer follow (B5).
+func pinLostDuringBackup(s bankScene) {
+	s.beginBackup(s.holdIf(func(f *flight) bool { return f.step.Request.GetPinPage() != nil && f.step.Pin.Shard == otherShard }))
+	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.advance(pinLifetime + 3*tick)
+}
