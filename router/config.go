@@ -54,8 +54,10 @@ type Config struct {
 	RedisMaxCursors int
 	// RedisAllowFlush lets FLUSHALL and FLUSHDB remove every key of the cluster.
 	RedisAllowFlush bool
-	// RedisSplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
+	// RedisSplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
 	RedisSplitMulti bool
+	// RedisMultiKey is how MSET, MGET, DEL and the like treat their keys: "atomic", the default, or "per-key".
+	RedisMultiKey string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	RedisKeyspaceEvents string
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
@@ -150,6 +152,7 @@ func (c Config) withDefaults() Config {
 	c.RedisMaxClients = cmp.Or(c.RedisMaxClients, 10_000)
 	c.RedisMaxHeldBytes = cmp.Or(c.RedisMaxHeldBytes, 256<<20)
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
+	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
 	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, "127.0.0.1:7403")
@@ -216,5 +219,6 @@ func (c Config) validate() error {
 	}
 	return resp.Config{
 		MaxClients: c.RedisMaxClients, MaxHeldBytes: c.RedisMaxHeldBytes, MaxCursors: c.RedisMaxCursors, KeyspaceEvents: c.RedisKeyspaceEvents,
+		MultiKey: c.RedisMultiKey,
 	}.CheckLimits()
 }

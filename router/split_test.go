@@ -66,12 +66,15 @@ func (s *splitter) play(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Res
 	if s.left == 0 || s.random.IntN(3) > 0 || !slices.Contains(s.Shards(), id) {
 		return nil, false
 	}
-	s.left--
 	var response *kvpb.Response
 	if s.random.IntN(4) > 0 {
 		response = apply()
 	}
-	first, second := s.Split(id)
+	first, second, ok := s.TrySplit(id)
+	if !ok {
+		return response, response != nil
+	}
+	s.left--
 	s.pending[id] = [2]ident.ShardID{first, second}
 	if s.random.IntN(3) > 0 {
 		response = routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "in flight"))
@@ -269,6 +272,10 @@ func TestRedisCommandsGoOnAcrossSplits(t *testing.T) {
 			{"exec", "*1 :1"},
 			{"eval return(redis.call('incr',KEYS[1])) 1 {t}n", ":2"},
 			{"msetnx {t}x 1 {t}y 1", ":1"},
+			{"msetnx x 1 y 1", ":1"},
+			{"eval return(redis.call('incr','x')+redis.call('incr','y')) 0", ":4"},
+			{"rename x z", "+OK"},
+			{"del x y z", ":2"},
 			{"dbsize", ":106"},
 			{"keys {t}*", "*3 $4 {t}n $4 {t}x $4 {t}y"},
 		} {

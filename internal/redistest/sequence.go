@@ -52,7 +52,7 @@ var makers = []maker{
 	{4, func(r *rand.Rand) []string { return append([]string{"getex", key(r)}, expiry(r, "persist")...) }},
 	{2, func(r *rand.Rand) []string { return append([]string{"mget"}, some(r, 5, readKey)...) }},
 	{2, func(r *rand.Rand) []string { return pairs(r, "mset", key) }},
-	{3, func(r *rand.Rand) []string { return pairs(r, "msetnx", tagged) }},
+	{3, func(r *rand.Rand) []string { return pairs(r, "msetnx", key) }},
 	{2, func(r *rand.Rand) []string { return append([]string{"del"}, some(r, 3, readKey)...) }},
 	{1, func(r *rand.Rand) []string { return append([]string{"unlink"}, some(r, 3, readKey)...) }},
 	{2, func(r *rand.Rand) []string { return append([]string{"exists"}, some(r, 4, readKey)...) }},

@@ -41,6 +41,20 @@ func Transactions(seed uint64, n int) []Step {
 	return steps
 }
 
+// TransactionsOverAnyKeys is Transactions with keys that have no tags.
+func TransactionsOverAnyKeys(seed uint64, n int) []Step { return untagged(Transactions(seed, n)) }
+
+func untagged(steps []Step) (changed []Step) {
+	for _, s := range steps {
+		s.Args, s.Inner = slices.Clone(s.Args), untagged(s.Inner)
+		for i, arg := range s.Args {
+			s.Args[i] = strings.ReplaceAll(arg, "{tag}", "key:")
+		}
+		changed = append(changed, s)
+	}
+	return changed
+}
+
 func words(command string) Step { return Step{Args: strings.Fields(command)} }
 
 func transaction(r *rand.Rand) (steps []Step) {

@@ -8,11 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // records is a Tx as the Store of an evaluator, for one command.
 type records struct {
-	tx *Tx
+	tx   *Tx
+	hash partition.Hash // of the last Get
 	// replaced are the entries that were overwritten since Savepoint, oldest first.
 	replaced    []entry
 	inSavepoint bool
@@ -21,6 +23,7 @@ type records struct {
 // Get never reports an expired record: the shard has returned it, and no key expires during a job.
 func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	e, err := s.tx.load(key)
+	s.hash = e.hash
 	if err != nil || !e.exists {
 		return nil, false, err
 	}
@@ -31,11 +34,15 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, false, nil
 }
 
-// AllowsBlindWrites is false, because the commit compares every key that it writes.
-func (*records) AllowsBlindWrites() bool { return false }
+// AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
+func (*records) AllowsBlindWrites() bool { return true }
 
 func (s *records) Write(c effect.Change) (version uint64, err error) {
-	e := s.tx.entries[string(c.Key)]
+	e, used, err := s.tx.lookUp(c.Key)
+	if err != nil {
+		return 0, err
+	}
+	e.blind = e.blind || !used
 	if s.inSavepoint {
 		s.replaced = append(s.replaced, e)
 	}
@@ -47,7 +54,7 @@ var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 // changed returns an entry after a change, with what the commit must write for it.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
-		return entry{key: e.key, newValue: true, newExpiry: never}
+		return entry{key: e.key, hash: e.hash, blind: e.blind, newValue: true, newExpiry: never}
 	}
 	e.exists = true
 	e.value = c.Record.Value
@@ -56,7 +63,7 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	switch {
 	case c.Record.Expiry == 0:
 		e.newExpiry = never
-	case c.Expiry.Lifetime == command.For && !s.tx.ttlFromRead:
+	case c.Expiry.Lifetime == command.For && s.tx.ttlStartsAtCommit(e.hash):
 		e.newExpiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: c.Expiry.Ms}}
 	case c.Expiry.Timed():
 		e.newExpiry = expiryAt(c.Record.Expiry)
@@ -67,7 +74,7 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 // Version is zero: only the commit assigns versions.
 func (*records) Version() uint64 { return 0 }
 
-func (s *records) Now() uint64 { return s.tx.clock.nowMs() }
+func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 
 // Level is the newest whatever the shard's. A commit holds only plain writes, which every replica
 // applies alike.
@@ -75,10 +82,12 @@ func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.inSavepoint = true }
 
-// Rollback leaves the keys among those that the commit compares, since they decided the failure.
+// Rollback leaves the keys that were read among those that the commit compares, since they decided the failure.
 func (s *records) Rollback() error {
 	for _, e := range slices.Backward(s.replaced) {
-		if err := s.tx.store(e); err != nil {
+		if e.blind && !e.written() { // it was not used before
+			s.tx.forget(e.key)
+		} else if err := s.tx.store(e); err != nil {
 			return err
 		}
 	}

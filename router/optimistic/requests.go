@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -28,7 +29,19 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if !c.ReturnPrevious {
 		out.Previous = nil
 	}
-	return write.Response(&c, &out, 0), nil
+	response := write.Response(&c, &out, 0)
+	tx.correctTTLs(r.GetTxn(), response.GetTxn())
+	return response, nil
+}
+
+// correctTTLs gives each get of a Txn the time of its own hash. An outcome has only one time.
+func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
+	for i, a := range result.GetAnswers() {
+		if got := a.GetGet(); got.GetExpiryMs() != 0 {
+			nowMs := tx.clock.nowMs(partition.Of(write.Branch(txn, result)[i].GetGet().Key))
+			got.TtlMs = got.ExpiryMs - min(nowMs, got.ExpiryMs-1)
+		}
+	}
 }
 
 func (tx *Tx) get(r *kvpb.GetRequest) (*kvpb.Response, error) {
@@ -36,7 +49,7 @@ func (tx *Tx) get(r *kvpb.GetRequest) (*kvpb.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: write.ReadResponse(&out, tx.clock.nowMs())}}, nil
+	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: write.ReadResponse(&out, tx.records.Now())}}, nil
 }
 
 // failsOnExistingKey reports whether c is an atomic batch that must create a key which exists

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
@@ -20,12 +21,11 @@ const abandonAfter = time.Second
 // read lies within the call of every job.
 type round struct {
 	runner    *Runner
-	hash      partition.Hash
 	jobs      []*Job
 	postponed []*Job    // to the next round
 	deadline  time.Time // of retries
 
-	claimID     string        // empty until the round claims the turn
+	turn        turn
 	attemptTime time.Duration // of the longest attempt, without its wait for the turn
 }
 
@@ -41,7 +41,7 @@ func (r *round) run() {
 	for _, j := range r.jobs {
 		r.finish(j, err)
 	}
-	r.endTurn()
+	r.turn.end()
 }
 
 // dropOverdue finishes the jobs that have waited too long.
@@ -51,9 +51,9 @@ func (r *round) dropOverdue(now time.Time) {
 	for _, j := range all {
 		switch waited := now.Sub(j.submitted); {
 		case waited > maxWait:
-			r.finish(j, busy("the script waited %v behind others on its keys; nothing was written: send less at once", maxWait))
+			r.finish(j, busy("the command waited %v behind others on its keys; nothing was written: send less at once", maxWait))
 		case waited > abandonAfter && j.Abandoned():
-			r.finish(j, busy("the client ended its side of the connection while the script waited; nothing was written: keep it open"))
+			r.finish(j, busy("the client ended its side of the connection while the command waited; nothing was written: keep it open"))
 		default:
 			r.jobs = append(r.jobs, j)
 		}
@@ -62,22 +62,30 @@ func (r *round) dropOverdue(now time.Time) {
 
 // commit repeats attempts until one has no conflict.
 func (r *round) commit() error {
-	tx := newTx(r.runner, r.hash)
+	tx := newTx(r.runner)
 	defer tx.reset()
-	for attempts := 1; ; attempts++ {
+	for conflicts := 0; ; {
 		err := r.attempt(tx)
+		if r.failJobsOfShard(err) {
+			tx.restart(&conflict{})
+			continue
+		}
 		c, ok := errors.AsType[*conflict](err)
 		if !ok {
 			return err
 		}
 		tx.restart(c)
+		if c.confine {
+			continue
+		}
+		conflicts++
 		r.runner.Conflicts.Add(1)
 		// The first attempt with a claim can still lose to writes that were under way.
-		if attempts > claimAfter+1 && time.Now().After(r.deadline) {
-			return busy("other writes changed the script's keys in each of %d attempts; nothing was written: try again", attempts)
+		if conflicts > claimAfter+1 && time.Now().After(r.deadline) {
+			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
 		}
-		if attempts >= claimAfter {
-			r.claimTurn()
+		if conflicts >= claimAfter {
+			r.turn.claim(c.hash, r.attemptTime)
 		}
 	}
 }
@@ -86,26 +94,55 @@ func (r *round) commit() error {
 func (r *round) attempt(tx *Tx) error {
 	began, waited := time.Now(), time.Duration(0)
 	defer func() { r.attemptTime = max(r.attemptTime, time.Since(began)-waited) }()
-	if err := tx.prefetch(r.jobs); err != nil {
-		return err
+	if tx.confined {
+		r.postponeOtherHashes()
 	}
+	tx.prefetch(r.jobs)
 	if err := r.runJobs(tx); err != nil {
 		return err
 	}
-	txn := tx.commitRequest()
-	if txn == nil {
+	c := tx.commitRequest()
+	if c.txn == nil {
 		return nil
 	}
 	ready := time.Now()
-	if len(txn.ThenOps) > 0 && !r.awaitTurn() {
-		return busy("scripts of other routers or users kept the script's keys busy; nothing was written: try again")
+	if !r.awaitTurn(tx) {
+		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
-	if err := r.runner.send(txn); err != nil {
+	if err := r.runner.send(c); err != nil {
 		return err
 	}
 	r.runner.Commits.Add(1)
 	return nil
+}
+
+// failJobsOfShard finishes the jobs that use the shard which refused the commit, if other jobs
+// remain. Those run again. After any error but a refusal none may: the commit may be in effect (X20).
+func (r *round) failJobsOfShard(err error) (failed bool) {
+	if err == nil || len(r.jobs) < 2 || isConflict(err) {
+		return false
+	}
+	d := kvpb.DetailOf(err)
+	if d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Shard == 0 {
+		return false
+	}
+	var affected, others []*Job
+	for _, j := range r.jobs {
+		if j.uses(ident.ShardID(d.Shard), r.runner.config.ShardOf) {
+			affected = append(affected, j)
+		} else {
+			others = append(others, j)
+		}
+	}
+	if len(affected) == 0 || len(others) == 0 {
+		return false
+	}
+	for _, j := range affected {
+		r.finish(j, err)
+	}
+	r.jobs = others
+	return true
 }
 
 // runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.
@@ -114,12 +151,16 @@ func (r *round) runJobs(tx *Tx) error {
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < maxRunTime); rest = rest[1:] {
 		j := rest[0]
+		tx.limit = smallTx
+		if len(r.jobs) == 0 && !tx.confined {
+			tx.limit = largeTx
+		}
 		err := tx.run(j)
 		if err == nil {
 			r.jobs = append(r.jobs, j)
 			continue
 		}
-		if errors.Is(err, errTooLarge) && len(r.jobs) > 0 {
+		if errors.Is(err, tx.limit.err) && len(r.jobs) > 0 {
 			tx.rollBack()
 			break // it may fit alone
 		}
@@ -137,7 +178,7 @@ func (r *round) runJobs(tx *Tx) error {
 
 func (r *round) finish(j *Job, err error) {
 	r.runner.mu.Lock()
-	r.runner.assigned.remove(r.hash, j)
+	r.runner.assigned.remove(j)
 	r.runner.mu.Unlock()
 	r.runner.finish(j, err)
 }

@@ -25,10 +25,9 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 			})
 		}})
 		keys := [][]byte{[]byte("{t}")}
-		hash, _ := HashOf(keys)
-		id := queueID{hash: hash}
+		var id queueID
 		for range jobs {
-			r.queues[id] = append(r.queues[id], &Job{
+			j := &Job{
 				Context: t.Context(), Keys: keys, submitted: began,
 				Run: func(_ context.Context, tx *Tx) error {
 					_, err := tx.Do(getRequest([]byte("{t}undeclared")))
@@ -39,7 +38,10 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 						failures++
 					}
 				},
-			})
+			}
+			j.declare()
+			r.assigned.add(j)
+			r.queues[id] = append(r.queues[id], j)
 		}
 		r.serve(id)
 		if took := time.Since(began); failures != jobs || took > 2*timeout {

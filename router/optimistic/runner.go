@@ -1,13 +1,13 @@
-// Package optimistic runs functions over the keys of one hash as transactions (T8).
+// Package optimistic runs functions over any keys as transactions (T8, X17).
 //
-// A function reads from the shard and writes to memory (tx.go), through the shard's own
+// A function reads from the shards (fetch.go) and writes to memory (tx.go), through the shards' own
 // evaluator (records.go). One Txn then compares the versions that were read and stores the final
-// state of each key. After a conflict the function runs again. A function acts at one moment, both
-// in what it reads (validate.go) and in its TTLs (clock.go).
+// state of each key (commit.go). After a conflict the function runs again. A function acts at one
+// moment, both in what it reads (validate.go) and in its TTLs (clock.go).
 //
-// A user's functions of one hash wait in one queue (queues.go), so they never conflict. All that
-// wait run in order and share one read and one commit (round.go): the hotter a key, the less a call
-// costs. Rounds that conflict take turns, and plain writes yield (turn.go).
+// A user's functions that declare a common hash wait in one queue (queues.go), so they do not
+// conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
+// key, the less a call costs. Rounds that conflict take turns, and plain writes yield (turn.go).
 //
 // The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
 // The package knows no rights: a function checks those of its caller itself.
@@ -17,10 +17,10 @@
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
 //	the keys and bytes of one transaction      tx.go
 //	when a slow function gives way             round.go, suspend.go
+//	what happens below level.Transactions      confine.go
 package optimistic
 
 import (
-	"context"
 	"errors"
 	"hash/maphash"
 	"sync"
@@ -28,7 +28,9 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -45,31 +47,16 @@ const (
 type Config struct {
 	// Start sends a request and calls respond exactly once.
 	Start func(r *kvpb.Request, respond func(*kvpb.Response))
+	// StartTxn is Start for a Txn over any keys.
+	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
+	// ShardOf returns the shard that holds a key now.
+	ShardOf func(key []byte) ident.ShardID
 	// Announce calls Accept on every router that it can reach, this one too, and waits for them.
 	Announce func(Claim)
 	// Budget is charged for the values that transactions hold.
 	Budget *budget.Budget
 	// RetryTime bounds the retries after conflicts. A job may wait in its queue twice as long.
 	RetryTime time.Duration
-}
-
-// Job is one transaction.
-type Job struct {
-	// Context is the parent of the contexts of Run.
-	Context context.Context
-	User    string
-	// Keys that Run is expected to use. If they have one hash, Run can use only that hash, and
-	// a user's jobs take effect in the order of Submit. Otherwise Run's first key decides.
-	Keys [][]byte
-	// Run may be called several times, and only the last call counts. An error discards its
-	// writes. Run must return the errors of Tx, and the cause of its context, unchanged.
-	Run func(context.Context, *Tx) error
-	// Abandoned reports whether the caller has left. It must not block.
-	Abandoned func() bool
-	// Done is called once, with nil after the commit. It must not block.
-	Done func(error)
-
-	submitted time.Time
 }
 
 // Runner runs jobs. It is safe for concurrent use.
@@ -81,6 +68,8 @@ type Runner struct {
 	running chan struct{} // semaphore
 	idle    chan queueID  // hands a new queue to a waiting goroutine
 	claims  claims
+
+	confinedUntil atomic.Pointer[time.Time] // see confine.go
 
 	mu       sync.Mutex
 	assigned assignments
@@ -100,14 +89,32 @@ func New(c Config) *Runner {
 // Jobs counts the jobs that wait or run. A job with keys is counted and queued in one step.
 func (r *Runner) Jobs() int64 { return r.jobs.Load() }
 
+// Queued reports whether a job of the user with these keys would join a queue that has jobs.
+func (r *Runner) Queued(user string, keys [][]byte) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, key := range keys[:min(len(keys), maxLeadingKeys)] {
+		if r.assigned.byUser[userHash{user, partition.Of(key)}].jobs > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Submit starts a job without blocking.
 func (r *Runner) Submit(j *Job) {
 	j.submitted = time.Now()
-	hash, located := HashOf(j.Keys)
+	located := len(j.Keys) > 0
+	if located {
+		j.declare()
+	}
 	r.mu.Lock()
+	if j.After != nil {
+		j.queue = j.After.queue // even if j is refused, because a later job may follow it
+	}
 	full := r.jobs.Add(1) > maxJobs
 	if located && !full {
-		r.enqueue(hash, j)
+		r.enqueue(j)
 	}
 	r.mu.Unlock()
 	switch {
@@ -116,20 +123,6 @@ func (r *Runner) Submit(j *Job) {
 	case !located:
 		go r.locate(j)
 	}
-}
-
-// HashOf returns the hash of the keys, if they have exactly one.
-func HashOf(keys [][]byte) (partition.Hash, bool) {
-	if len(keys) == 0 {
-		return 0, false
-	}
-	hash := partition.Of(keys[0])
-	for _, key := range keys[1:] {
-		if partition.Of(key) != hash {
-			return 0, false
-		}
-	}
-	return hash, true
 }
 
 // locate runs a job up to its first key, and queues it there. A job without keys ends here.
@@ -143,14 +136,16 @@ func (r *Runner) locate(j *Job) {
 		return
 	}
 	j.Keys = [][]byte{tx.first}
+	j.declare()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.enqueue(partition.Of(tx.first), j)
+	r.enqueue(j)
 }
 
 // enqueue needs r.mu.
-func (r *Runner) enqueue(hash partition.Hash, j *Job) {
-	id := r.assigned.add(hash, j)
+func (r *Runner) enqueue(j *Job) {
+	r.assigned.add(j)
+	id := j.queue.id
 	queue, served := r.queues[id]
 	r.queues[id] = append(queue, j)
 	if served {
@@ -180,7 +175,7 @@ func (r *Runner) work(id queueID) {
 // serve runs rounds until the queue is empty.
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
-		round := round{runner: r, hash: id.hash, jobs: jobs}
+		round := round{runner: r, jobs: jobs, turn: turn{runner: r}}
 		round.run()
 		jobs = r.dequeue(id, round.postponed)
 	}
@@ -204,12 +199,6 @@ func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 func (r *Runner) finish(j *Job, err error) {
 	r.jobs.Add(-1)
 	j.Done(err)
-}
-
-func (r *Runner) start(request *kvpb.Request) <-chan *kvpb.Response {
-	responses := make(chan *kvpb.Response, 1)
-	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
-	return responses
 }
 
 func busy(format string, args ...any) error {

@@ -4,33 +4,28 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
 // healthy read, and far below the timeout of a read from an unavailable shard.
 const slowRead = 100 * time.Millisecond
 
-// suspended ends a run, so that the job waits for a read without a slot or an interpreter.
-type suspended struct {
-	key      []byte
-	response <-chan *kvpb.Response
-}
+// suspended ends a run, so that the job waits for reads without a slot or an interpreter.
+type suspended struct{ fetch *fetch }
 
 func (suspended) Error() string { return "the job waits for a slow read" }
 
 // run runs a job. A job is suspended at most once, because each run may choose other keys.
 func (tx *Tx) run(j *Job) error {
 	for tx.rerun = false; ; tx.rerun = true {
-		tx.begin(j.Keys[0])
+		tx.begin(j)
 		err := tx.runOnce(j)
 		s, ok := errors.AsType[suspended](err)
 		if !ok {
 			return err
 		}
 		tx.rollBack()
-		if err := tx.completeRead(s.key, <-s.response); err != nil {
+		if err := tx.await(s.fetch, false); err != nil {
 			return err
 		}
 	}
@@ -47,27 +42,4 @@ func (tx *Tx) runOnce(j *Job) error {
 	defer tx.mu.Unlock()
 	cancel(nil) // under the lock, so that no validation uses tx afterwards
 	return err
-}
-
-// fetch reads a key that was not prefetched.
-func (tx *Tx) fetch(key []byte) error {
-	response := tx.runner.start(getRequest(key))
-	for {
-		select {
-		case r := <-response:
-			return tx.completeRead(key, r)
-		case <-time.After(slowRead):
-			if !tx.rerun && len(tx.runner.running) > maxRunning/2 {
-				return suspended{key, response}
-			}
-		}
-	}
-}
-
-func (tx *Tx) completeRead(key []byte, response *kvpb.Response) error {
-	if d := response.GetError(); d != nil {
-		tx.readFailed = true
-		return kvpb.Error(d)
-	}
-	return tx.remember(key, read{GetResponse: response.GetGet()})
 }

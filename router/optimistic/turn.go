@@ -103,22 +103,46 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 	return true
 }
 
-// claimTurn starts or renews the round's claim.
-func (r *round) claimTurn() {
-	if r.claimID == "" {
-		r.claimID = rand.Text()
-	}
-	config := &r.runner.config
-	config.Announce(Claim{Hash: r.hash, ID: r.claimID, For: config.RetryTime/claimShare + 2*r.attemptTime})
+// turn is the claim of a round, if it has made one.
+type turn struct {
+	runner *Runner
+	id     string // empty before the first claim
+	hash   partition.Hash
 }
 
-// awaitTurn reports whether the round may write before its deadline.
-func (r *round) awaitTurn() bool {
-	return awaitAll(r.runner.claims.before(Claim{Hash: r.hash, ID: r.claimID}), r.deadline)
+// claim starts or renews the claim. It names one hash: that of the latest conflict (X18).
+func (t *turn) claim(hash partition.Hash, attemptTime time.Duration) {
+	if hash != t.hash {
+		t.end()
+	}
+	if t.id == "" {
+		t.id = rand.Text()
+	}
+	t.hash = hash
+	config := &t.runner.config
+	config.Announce(Claim{Hash: hash, ID: t.id, For: config.RetryTime/claimShare + 2*attemptTime})
 }
 
-func (r *round) endTurn() {
-	if r.claimID != "" {
-		r.runner.config.Announce(Claim{Hash: r.hash, ID: r.claimID})
+// await reports whether the claims on a hash that go first have ended before the deadline.
+func (t *turn) await(hash partition.Hash, deadline time.Time) bool {
+	return awaitAll(t.runner.claims.before(Claim{Hash: hash, ID: t.id}), deadline)
+}
+
+func (t *turn) end() {
+	if t.id != "" {
+		t.runner.config.Announce(Claim{Hash: t.hash, ID: t.id})
 	}
+}
+
+// awaitTurn reports whether the round may write before its deadline. It holds no lock meanwhile.
+func (r *round) awaitTurn(tx *Tx) bool {
+	if !r.runner.Starving() {
+		return true
+	}
+	for _, e := range tx.entries {
+		if e.written() && !r.turn.await(e.hash, r.deadline) {
+			return false
+		}
+	}
+	return true
 }

@@ -8,33 +8,57 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
-	"github.com/miruvor/miruvor/shard/write"
 )
+
+// MaxKeys bounds the keys of a job, or of any other Redis transaction (X16).
+const MaxKeys = command.MaxTxnKeys
 
 const (
-	// A commit has a comparison and a write for each key, and must fit into one Txn (T1).
-	maxKeys        = 500
 	maxCommitBytes = command.MaxBatchBytes - 256<<10
-	maxPrefetch    = 64
+	// framingBytes is the most that a key's comparison and write take in a message beside their data.
+	framingBytes = 64
+	// What a read and an entry take in memory beside their data. That of an entry includes its commit.
+	readOverhead, entryOverhead = 256, 512
 )
 
+// limit bounds the size of a Tx.
+type limit struct {
+	keys int
+	err  error
+}
+
 var (
+	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key. A round
+	// takes no further jobs beyond it.
+	smallTx = newLimit(500)
+	largeTx = newLimit(MaxKeys)
+
 	errLocated  = errors.New("the job has shown its first key")
 	errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
-	errTooLarge = kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-		"the transaction uses more than %d keys or writes more than %d bytes; nothing was written: split it", maxKeys, maxCommitBytes)
 )
+
+func newLimit(keys int) *limit {
+	return &limit{keys, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
+		"the transaction uses more than %d keys or writes more than %d bytes; nothing was written: split it", keys, maxCommitBytes)}
+}
+
+func (l *limit) allows(keys, bytes int) bool {
+	return keys <= l.keys && bytes <= maxCommitBytes && bytes+keys*framingBytes <= command.MaxBatchBytes
+}
 
 // Tx is the state of the keys as the jobs of a round see and change it.
 type Tx struct {
 	// Found, if a job sets it, collects the keys that exist when the job uses them, or that it creates.
 	Found map[string]bool
 
-	runner *Runner // nil while a job is being located
-	hash   partition.Hash
-	clock  clock
+	runner   *Runner // nil while a job is being located
+	confined bool    // see confine.go
+	clock    clock
+	failed   map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
 	// Of the current job.
+	job         *Job
+	limit       *limit
 	first       []byte  // key
 	rerun       bool    // it has been suspended once
 	readFailed  bool    // its error is that of the shard
@@ -42,9 +66,10 @@ type Tx struct {
 	records     records // of its current command
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
-	// to change reads, readBytes or entries.
+	// to change reads, readBytes, entries or compared.
 	mu        sync.Mutex
-	validated int // len(entries) when the run last found them unchanged; a run only adds entries
+	compared  int // entries that are not blind
+	validated int // compared when the run last found them unchanged; a run only adds entries
 
 	reads   map[string]read // from the shard, whether used or not
 	entries map[string]entry
@@ -63,6 +88,8 @@ type read struct {
 // entry is a key that a job has used.
 type entry struct {
 	key      []byte
+	hash     partition.Hash
+	blind    bool // it was overwritten without being read
 	exists   bool
 	value    []byte
 	expiryMs uint64 // read it through clock.expiryOf
@@ -80,42 +107,11 @@ func (e entry) commitBytes() int {
 	return 2 * len(e.key)
 }
 
-func newTx(r *Runner, hash partition.Hash) *Tx {
-	return &Tx{runner: r, hash: hash, clock: newClock(), reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{}}
-}
-
-// prefetch reads the expected keys concurrently, so that most jobs never wait while they run.
-func (tx *Tx) prefetch(jobs []*Job) (err error) {
-	var wanted [][]byte
-	for _, j := range jobs {
-		for _, key := range j.Keys {
-			if _, known := tx.reads[string(key)]; !known && len(wanted) < maxPrefetch && command.CheckKey(key) == nil {
-				tx.reads[string(key)] = read{}
-				wanted = append(wanted, key)
-			}
-		}
+func newTx(r *Runner) *Tx {
+	return &Tx{
+		runner: r, confined: r.Confined(), clock: newClock(),
+		reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{},
 	}
-	type fetched struct {
-		key      []byte
-		response *kvpb.Response
-	}
-	results := make(chan fetched, len(wanted))
-	for _, key := range wanted {
-		tx.runner.config.Start(getRequest(key), func(r *kvpb.Response) { results <- fetched{key, r} })
-	}
-	for range wanted {
-		f := <-results
-		if d := f.response.GetError(); d != nil {
-			err = kvpb.Error(d)
-		} else if tx.readBytes < maxCommitBytes {
-			_ = tx.remember(f.key, read{GetResponse: f.response.GetGet()}) // load tries again
-		}
-	}
-	return err
-}
-
-func getRequest(key []byte) *kvpb.Request {
-	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key}}}
 }
 
 func (tx *Tx) remember(key []byte, r read) error {
@@ -131,7 +127,8 @@ func (tx *Tx) remember(key []byte, r read) error {
 
 // reserve charges the budget for n more bytes.
 func (tx *Tx) reserve(n int) error {
-	need := max(tx.held, tx.readBytes+tx.commitBytes+n)
+	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
+	need := max(tx.held, overhead+tx.readBytes+tx.commitBytes+n)
 	if !tx.runner.config.Budget.TryGrow(tx.held, need) {
 		return errNoMemory
 	}
@@ -139,36 +136,52 @@ func (tx *Tx) reserve(n int) error {
 	return nil
 }
 
-// load returns the current state of a key. The commit will compare it.
+// lookUp precedes every use of a key. If no job of the round has used it, it returns an empty entry.
+func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
+	if tx.runner == nil {
+		tx.first = key
+		return e, false, errLocated
+	}
+	e, used = tx.entries[string(key)]
+	if !used {
+		e = entry{key: key, hash: partition.Of(key)}
+	}
+	if tx.confined {
+		return e, used, tx.checkConfined(key, e.hash)
+	}
+	return e, used, tx.job.enter(key, e.hash)
+}
+
+// load returns the current state of a key. The commit will compare it, unless it was overwritten before.
 func (tx *Tx) load(key []byte) (entry, error) {
-	switch e, used := tx.entries[string(key)]; {
-	case used:
+	e, used, err := tx.lookUp(key)
+	if err != nil {
+		return entry{}, err
+	}
+	if used {
 		tx.recordFound(e)
 		return e, nil
-	case tx.runner == nil:
-		tx.first = key
-		return e, errLocated
-	case partition.Of(key) != tx.hash:
-		return e, kvpb.Errorf(kvpb.Reason_REASON_CROSS_SHARD,
-			"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", tx.first, key)
 	}
 	if tx.reads[string(key)].GetResponse == nil {
-		if err := tx.fetch(key); err != nil {
+		if err := tx.fetchOne(key, e.hash); err != nil {
 			return entry{}, err
 		}
 	}
 	r := tx.reads[string(key)]
-	tx.clock.learn(r.GetResponse)
-	e := entry{key: key, exists: r.Found, value: r.Value, expiryMs: r.ExpiryMs}
+	tx.clock.learn(e.hash, r.GetResponse)
+	e.exists, e.value, e.expiryMs = r.Found, r.Value, r.ExpiryMs
 	return e, tx.store(e)
 }
 
 func (tx *Tx) store(e entry) error {
 	key := string(e.key)
 	old, used := tx.entries[key]
-	growth := e.commitBytes() - old.commitBytes()
-	if !used && len(tx.entries) == maxKeys || tx.commitBytes+growth > maxCommitBytes {
-		return errTooLarge
+	keys, growth := len(tx.entries), e.commitBytes()-old.commitBytes()
+	if !used {
+		keys++
+	}
+	if !tx.limit.allows(keys, tx.commitBytes+growth) {
+		return tx.limit.err
 	}
 	if err := tx.reserve(growth); err != nil {
 		return err
@@ -178,10 +191,22 @@ func (tx *Tx) store(e entry) error {
 	}
 	tx.mu.Lock()
 	tx.entries[key] = e
+	if !used && !e.blind {
+		tx.compared++
+	}
 	tx.mu.Unlock()
 	tx.commitBytes += growth
 	tx.recordFound(e)
 	return nil
+}
+
+// forget undoes the blind write with which the current job first used a key.
+func (tx *Tx) forget(key []byte) {
+	tx.commitBytes -= tx.entries[string(key)].commitBytes()
+	delete(tx.undo, string(key))
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	delete(tx.entries, string(key))
 }
 
 func (tx *Tx) recordFound(e entry) {
@@ -191,8 +216,11 @@ func (tx *Tx) recordFound(e entry) {
 }
 
 // begin starts the next job.
-func (tx *Tx) begin(first []byte) {
-	tx.first, tx.Found = first, nil
+func (tx *Tx) begin(j *Job) {
+	tx.job, tx.first, tx.Found = j, nil, nil
+	if j.oneHash {
+		tx.first = j.Keys[0]
+	}
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
@@ -203,49 +231,24 @@ func (tx *Tx) begin(first []byte) {
 func (tx *Tx) rollBack() {
 	tx.validated = 0
 	for key, old := range tx.undo {
-		tx.commitBytes += old.commitBytes() - tx.entries[key].commitBytes()
-		if old.key == nil {
-			delete(tx.entries, key)
-		} else {
+		e := tx.entries[key]
+		tx.commitBytes += old.commitBytes() - e.commitBytes()
+		if old.key != nil {
 			tx.entries[key] = old
+			continue
+		}
+		delete(tx.entries, key)
+		if !e.blind {
+			tx.compared--
 		}
 	}
-}
-
-// commitRequest returns nil if nothing was written and all reads show one moment.
-func (tx *Tx) commitRequest() *kvpb.TxnRequest {
-	var writes []*kvpb.TxnOp
-	for _, e := range tx.entries {
-		if e.written() {
-			writes = append(writes, write.ToTxn(e.request()))
-		}
-	}
-	if len(writes) == 0 && tx.consistent() {
-		return nil
-	}
-	txn := tx.comparison()
-	txn.ThenOps = writes
-	return txn
-}
-
-// request returns one write with the effect of all writes to the entry.
-func (e entry) request() *kvpb.Request {
-	w := write.Write{Op: command.Put, Key: e.key, Value: e.value, Expiry: e.newExpiry}
-	switch {
-	case !e.exists:
-		w = write.Write{Op: command.Delete, Key: e.key}
-	case !e.newValue:
-		w.Op, w.Value = command.Expire, nil
-	case e.newExpiry == nil:
-		w.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
-	}
-	return w.Request()
 }
 
 // restart begins a new attempt from what a failed comparison has read.
 func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
+	tx.confined = tx.confined || c.confine
 	for i, op := range c.reads {
 		_ = tx.remember(op.GetGet().Key, read{c.answers[i].GetGet(), true}) // load tries again
 	}
@@ -256,6 +259,8 @@ func (tx *Tx) reset() {
 	tx.readBytes = 0
 	tx.commitBytes = 0
 	tx.held = 0
+	tx.compared = 0
+	tx.failed = nil
 	clear(tx.reads)
 	clear(tx.entries)
 }

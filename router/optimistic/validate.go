@@ -6,24 +6,21 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Keys are read at different moments, so a job can see a state that never existed. The commit
 // detects that, but a job may fail or loop on such a state and never get there. The reads are
 // therefore also validated before a job's error counts, and while a job runs for long.
 
-const (
-	// validateEvery is far above the time of an ordinary run, which thus sends no further request.
-	validateEvery = 50 * time.Millisecond
-	// A comparison of few and small reads repeats them if it fails, which saves a round trip.
-	// Larger outcomes would not be kept for retries (T4).
-	maxRereadKeys  = 16
-	maxRereadBytes = 16 << 10
-)
+// validateEvery is far above the time of an ordinary run, which thus sends no further request.
+const validateEvery = 50 * time.Millisecond
 
-// conflict ends an attempt whose reads are outdated. It may hold the keys' new records.
+// conflict ends an attempt that had no effect and must be repeated, usually because its reads are
+// outdated. It may hold the keys' new records.
 type conflict struct {
+	hash    partition.Hash // of the key that had changed or was locked
+	confine bool           // nothing had changed, but the next attempt must be confined
 	reads   []*kvpb.TxnOp
 	answers []*kvpb.TxnAnswer
 }
@@ -67,10 +64,10 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 		tx.mu.Unlock()
 		return nil
 	}
-	txn, keys := tx.comparison(), len(tx.entries)
+	comparison, keys := tx.comparison(), tx.compared
 	tx.mu.Unlock()
 
-	err := tx.runner.send(txn)
+	err := tx.runner.send(comparison)
 
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -80,50 +77,15 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// consistent reports whether the used keys are known to show one moment.
+// consistent reports whether the keys that were read are known to show one moment.
 func (tx *Tx) consistent() bool {
-	if len(tx.entries) <= max(1, tx.validated) {
+	if tx.compared <= max(1, tx.validated) {
 		return true
 	}
-	for key := range tx.entries {
-		if !tx.reads[key].snapshot {
+	for key, e := range tx.entries {
+		if !e.blind && !tx.reads[key].snapshot {
 			return false
 		}
 	}
 	return true
-}
-
-// comparison returns a Txn without writes that succeeds if no used key has changed.
-func (tx *Tx) comparison() *kvpb.TxnRequest {
-	txn := &kvpb.TxnRequest{NonAtomic: true} // no write of a commit can be refused
-	for key, e := range tx.entries {
-		txn.Compare = append(txn.Compare, Unchanged(e.key, tx.reads[key].GetResponse))
-		if len(tx.entries) <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
-			txn.ElseOps = append(txn.ElseOps, write.ToTxn(getRequest(e.key)))
-		}
-	}
-	return txn
-}
-
-// Unchanged returns the comparison that holds while a key is as it was read. Nil means absent.
-func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
-	if was.GetFound() {
-		return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Version{Version: was.Version}}}
-	}
-	return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}
-}
-
-// send executes a comparison or a commit. It returns a conflict if a key has changed.
-func (r *Runner) send(txn *kvpb.TxnRequest) error {
-	reads := txn.ElseOps
-	response := <-r.start(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
-	switch d := response.GetError(); {
-	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
-		return &conflict{} // the new values did not fit into the response
-	case d != nil:
-		return kvpb.Error(d)
-	case !response.GetTxn().Succeeded:
-		return &conflict{reads, response.GetTxn().Answers}
-	}
-	return nil
 }

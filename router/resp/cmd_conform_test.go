@@ -26,6 +26,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 			ours.Do("flushall")
 			redistest.Run(t, theirs, ours, redistest.Sequence(seed, steps))
 			redistest.Run(t, theirs, ours, redistest.Transactions(seed, steps/2))
+			redistest.Run(t, theirs, ours, redistest.TransactionsOverAnyKeys(seed, steps/2))
 		})
 	}
 }

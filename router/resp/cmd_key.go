@@ -12,12 +12,12 @@ func keyCommands() []command {
 		{
 			name: "del", arity: -2, flags: "write", keys: allKeys, categories: "keyspace",
 			tips: "request_policy:multi_shard response_policy:agg_sum", group: "generic", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete keys, not atomically", plan: planDelete, summarize: replyRemoved,
+			complexity: "O(N) where N is the number of keys", summary: "Delete keys", plan: planDelete, summarize: replyRemoved,
 		},
 		{
 			name: "unlink", arity: -2, flags: "write fast", keys: allKeys, categories: "keyspace",
 			tips: "request_policy:multi_shard response_policy:agg_sum", group: "generic", since: "4.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete keys, not atomically (the same as DEL)", plan: planDelete, summarize: replyRemoved,
+			complexity: "O(N) where N is the number of keys", summary: "Delete keys (the same as DEL)", plan: planDelete, summarize: replyRemoved,
 		},
 		{
 			name: "exists", arity: -2, flags: "readonly fast", keys: allKeys, categories: "keyspace",

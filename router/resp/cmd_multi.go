@@ -54,7 +54,7 @@ func transactionCommands() []command {
 		{name: "multi", arity: 1, flags: flags, since: "1.2.0", summary: "Start a transaction", control: runMulti, immediate: true},
 		{
 			name: "exec", arity: 1, flags: "noscript loading stale skip_slowlog", since: "1.2.0", complexity: "Depends on the queued commands.",
-			summary: "Run a transaction over the keys of one tag", control: runExec, immediate: true, runsQueue: true,
+			summary: "Run a transaction", control: runExec, immediate: true, runsQueue: true,
 		},
 		{name: "discard", arity: 1, flags: flags, since: "2.0.0", summary: "Discard a transaction", control: runDiscard, immediate: true},
 		{
@@ -157,11 +157,11 @@ func (c *conn) noticeResponse(req *keyRequest, response *kvpb.Response) {
 		}
 	case batch != nil: // MSETNX
 		for i, w := range req.request.GetBatchWrite().GetWrites() {
-			if showsKey(nthResponse(batch, i)) {
+			if batch.Applied || showsKey(nthResponse(batch, i)) {
 				c.noticeKey(write.Of(w).Key)
 			}
 		}
-	case showsKey(response):
+	case showsKey(response), req.group != nil && response.GetPut().GetApplied(): // MSET may return no versions
 		c.noticeKey(req.key)
 	}
 }

@@ -64,13 +64,11 @@ func (x *execution) plan(c *conn, queue []invocation) ([]keyRequest, reply) {
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
 	_, oneHash := optimistic.HashOf(x.keys)
-	switch maySplit := len(x.watched) == 0 && !x.needJob; {
-	case !oneHash && len(x.keys) > 0 && (!maySplit || !c.server.config.SplitMulti):
-		return nil, fails(errCrossSlot(x.keys, maySplit))
-	case x.needJob, oneHash && len(x.keys) > shardcmd.MaxBatch: // a job writes each key once
+	if x.needJob || oneHash && len(x.keys) > shardcmd.MaxBatch { // a job writes each key once
 		return x.asJob(c)
 	}
-	return x.asTxns()
+	split := c.server.config.SplitMulti && len(x.watched) == 0
+	return x.asTxns(!oneHash && !split)
 }
 
 func (x *execution) planStep(c *conn, in invocation) (s step) {
@@ -78,9 +76,7 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 	case in.cmd.plan != nil:
 		s = planRequests(in)
 		for _, req := range s.requests {
-			if req.known == nil {
-				x.keys = append(x.keys, req.key)
-			}
+			x.keys = req.appendKeys(x.keys)
 			x.needJob = x.needJob || in.cmd.needsJob || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
 		}
 		if c.tracker != nil {
@@ -116,6 +112,20 @@ func planRequests(in invocation) step {
 	return step{requests: p.requests, reply: r}
 }
 
+// appendKeys appends the keys of a planned request that reach a store.
+func (req *keyRequest) appendKeys(keys [][]byte) [][]byte {
+	if batch := req.request.GetBatchWrite(); batch != nil { // MSETNX
+		for _, w := range batch.Writes {
+			keys = append(keys, write.Of(w).Key)
+		}
+		return keys
+	}
+	if req.known != nil {
+		return keys
+	}
+	return append(keys, req.key)
+}
+
 // run runs a command that has no plan.
 func (in invocation) run(c *conn, w *writer) {
 	if in.cmd.local != nil {
@@ -125,24 +135,30 @@ func (in invocation) run(c *conn, w *writer) {
 	in.cmd.alone(c, w, in.args)
 }
 
+// errCrossSlot refuses a transaction over several hashes below level.Transactions.
 func errCrossSlot(keys [][]byte, maySplit bool) string {
 	other := slices.IndexFunc(keys, func(key []byte) bool { return partition.Of(key) != partition.Of(keys[0]) })
 	text := fmt.Sprintf("CROSSSLOT the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", keys[0], keys[other])
 	if maySplit {
 		text += ", use a pipeline without MULTI, or start the router with --redis-split-multi"
 	}
-	return text
+	return text + "; a higher feature level of the cluster allows any keys"
 }
 
-// asTxns makes one Txn for each hash. There are several only with Config.SplitMulti.
-func (x *execution) asTxns() ([]keyRequest, reply) {
+// asTxns makes one Txn over any keys, or else one for each hash. There are several only with
+// Config.SplitMulti.
+func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
 	var txns []keyRequest
 	index := map[partition.Hash]int{}
 	txnOf := func(key []byte) int {
-		hash := partition.Of(key)
+		var hash partition.Hash
+		if !anyKeys {
+			hash = partition.Of(key)
+		}
 		if _, ok := index[hash]; !ok {
 			index[hash] = len(txns)
 			txns = append(txns, txnRequest(key, &kvpb.TxnRequest{Compare: x.watched, NonAtomic: true}))
+			txns[index[hash]].anyKeys = anyKeys
 		}
 		return index[hash]
 	}
@@ -169,7 +185,12 @@ func (x *execution) asTxns() ([]keyRequest, reply) {
 		}
 	}
 	return txns, func(w *writer, results []*kvpb.Response) {
-		if d := failure(results); d != nil && len(results) == 1 {
+		d := failure(results)
+		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED) {
+			w.fail(errCrossSlot(x.keys, len(x.watched) == 0))
+			return
+		}
+		if d != nil && len(results) == 1 {
 			w.fail(textOf(d))
 			return
 		}
@@ -190,12 +211,14 @@ func txnRequest(key []byte, txn *kvpb.TxnRequest) keyRequest {
 
 func (x *execution) asJob(c *conn) ([]keyRequest, reply) {
 	keys, unchanged := x.keys, false
+	var scripts []*compiledScript
 	for _, s := range x.steps {
 		if s.script != nil {
 			keys = append(keys, s.script.keys...)
+			scripts = append(scripts, s.script.script)
 		}
 	}
-	return c.planJob(keys, func(j *job) (err error) {
+	return c.planJob(keys, scripts, func(j *job) (err error) {
 		unchanged, err = j.tx.Holds(x.watched)
 		if !unchanged {
 			return err

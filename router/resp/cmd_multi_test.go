@@ -16,7 +16,12 @@ import (
 
 var replyDetails = regexp.MustCompile(`(?m)^\$\d+\r\n|^(-\w+)[^\r]*`)
 
-// exchange sends a pipeline. want has the replies on one line, without lengths and error messages.
+// briefReplies puts replies on one line, without lengths and error messages.
+func briefReplies(replies string) string {
+	return strings.Join(strings.Fields(replyDetails.ReplaceAllString(replies, "$1")), " ")
+}
+
+// exchange sends a pipeline. want has the brief replies.
 func exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 	t.Helper()
 	c.Send(script(commands))
@@ -24,7 +29,7 @@ func exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 	for range strings.SplitSeq(commands, "; ") {
 		got = append(got, c.Answer())
 	}
-	if strings.Join(strings.Fields(replyDetails.ReplaceAllString(strings.Join(got, ""), "$1")), " ") != want {
+	if briefReplies(strings.Join(got, "")) != want {
 		t.Fatalf("%.300s:\n%.200q\nwant %s", commands, got, want)
 	}
 }
@@ -59,8 +64,12 @@ func TestNoCommandRunsBeforeExec(t *testing.T) {
 	}
 }
 
-func TestATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+func TestBelowItsLevelATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
+	m := newFakeStore()
+	m.old.Store(true)
+	c := dialNew(t, m, nil)
+	exchange(t, c, "rename a b; copy none b; eval return(redis.call('exists','a','b')) 0", "-CROSSSLOT -CROSSSLOT -CROSSSLOT")
+	exchange(t, c, "eval return(redis.call('get',KEYS[2])) 2 a b", "$-1")
 	exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
 	exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
 	exchange(t, c, "multi; set a 1; eval "+increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
@@ -75,7 +84,7 @@ func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {
 		return nil
 	}}, func(c *resp.Config) { c.SplitMulti = true })
 	exchange(t, c, "multi; mset a 1 b 5; incr down; incr b; exec; get b", "+OK +QUEUED +QUEUED +QUEUED *3 +OK -CLUSTERDOWN :6 6")
-	exchange(t, c, "watch a; multi; incr b; exec", "+OK +OK +QUEUED -CROSSSLOT")
+	exchange(t, c, "watch a; multi; incr b; incr down; exec", "+OK +OK +QUEUED +QUEUED *2 :7 :1") // never split
 }
 
 func TestExecFailsAfterAFailedWatch(t *testing.T) {
@@ -117,6 +126,7 @@ func TestPipelinedTransactionsAndScriptsKeepTheOrderOfEachKey(t *testing.T) {
 	forms := []string{
 		"incr K", "get K", "multi; incr {t}a; incr K; exec", "eval " + increment + " 1 K", "eval " + increment + " 1 K", "set K 7 ifne 8",
 		"eval return(redis.call('incr','K')) 0", "eval return(redis.call('incr','K')) 1 {t}c", "multi; get K; eval " + increment + " 1 K; exec",
+		"mset K 1 d 2", "mget d K", "del d K", "msetnx d 3 K 4", "multi; incr d; incr K; exec", "copy K d replace", "eval " + increment + " 2 K d",
 	}
 	r := rand.New(rand.NewPCG(1, 1))
 	var input string

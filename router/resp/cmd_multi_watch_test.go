@@ -12,7 +12,7 @@ func TestExecFailsIfAMissingKeyWasSeenAndIsGoneAgain(t *testing.T) {
 	for look, seen := range map[string]string{
 		"strlen a": ":1", "exists b a": ":1", "setnx a 2": ":0", "incr a": ":8", "incrby a 9223372036854775807": "-ERR",
 		"eval return(redis.call('get','a')) 0": "7", "copy a {a}b": ":1", "delex a ifne 7": ":0", "set a 8 ifne 1": "+OK",
-		"msetnx {a}c 1 a 1": ":0", "keys a": "*1 a", "scan 0 match a": "*2 0 *1 a",
+		"msetnx {a}c 1 a 1": ":0", "msetnx c 1 a 1": ":0", "mset c 1 a 1": "+OK", "mget none a": "*2 $-1 7", "keys a": "*1 a", "scan 0 match a": "*2 0 *1 a",
 	} {
 		t.Run(look, func(t *testing.T) {
 			exchange(t, c, "watch a", "+OK")

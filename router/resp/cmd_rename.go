@@ -12,9 +12,9 @@ import (
 // renameCommands write what they have read, so they run as jobs.
 func renameCommands() []command {
 	rows := []command{
-		{name: "rename", arity: 3, flags: "write", since: "1.0.0", summary: "Rename a key within its tag", plan: planRename(nil)},
+		{name: "rename", arity: 3, flags: "write", since: "1.0.0", summary: "Rename a key", plan: planRename(nil)},
 		{name: "renamenx", arity: 3, flags: "write fast", since: "1.0.0", summary: "Rename a key unless the new name exists", plan: planRename(absent())},
-		{name: "copy", arity: -3, flags: "write denyoom", since: "6.2.0", summary: "Copy a key within its tag", plan: planCopy},
+		{name: "copy", arity: -3, flags: "write denyoom", since: "6.2.0", summary: "Copy a key", plan: planCopy},
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -96,7 +96,8 @@ func (p *planner) copyKey(from, to []byte, condition *kvpb.Condition) {
 
 func copied(responses []*kvpb.Response) bool { return responses[1].GetPut().GetApplied() }
 
-// noWrite still uses the key, so that keys with different tags are refused whatever they hold.
+// noWrite still uses the key, so that below level.Transactions keys with different tags are refused
+// whatever they hold.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -44,18 +45,18 @@ func stringCommands() []command {
 		{
 			name: "mget", arity: -2, flags: "readonly fast", keys: allKeys, categories: "string", tips: "request_policy:multi_shard",
 			group: "string", since: "1.0.0", complexity: "O(N) where N is the number of keys",
-			summary: "Get the values of several keys, each linearizable", plan: planMGet, summarize: replyValues,
+			summary: "Get the values of several keys", plan: planMGet, summarize: replyValues,
 		},
 		{
 			name: "mset", arity: -3, flags: "write denyoom", keys: keyPairs, categories: "string",
 			tips: "request_policy:multi_shard response_policy:all_succeeded", group: "string", since: "1.0.1",
-			complexity: "O(N) where N is the number of keys", summary: "Set the values of several keys, not atomically", plan: planMSet, summarize: replyWritten,
+			complexity: "O(N) where N is the number of keys", summary: "Set the values of several keys", plan: planMSet, summarize: replyWritten,
 		},
 		{
 			name: "msetnx", arity: -3, flags: "write denyoom", keys: keyPairs, categories: "string",
 			tips: "request_policy:multi_shard response_policy:agg_min", group: "string", since: "1.0.1",
 			complexity: "O(N) where N is the number of keys", solo: true,
-			summary: "Set the values of several keys of one shard at once, if none exists", plan: planMSetNX,
+			summary: "Set the values of several keys at once, if none exists", plan: planMSetNX,
 		},
 		{
 			name: "strlen", arity: 2, flags: "readonly fast", keys: oneKey, categories: "string", group: "string", since: "2.2.0",
@@ -288,12 +289,15 @@ func (p *planner) putAllIfNone(pairs [][2][]byte) {
 	for _, pair := range pairs {
 		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: absent()})
 	}
+	anyKeys, hash := false, partition.Of(pairs[0][0])
 	for _, req := range p.requests {
 		b.Writes = append(b.Writes, write.ToBatch(req.request))
+		anyKeys = anyKeys || partition.Of(req.key) != hash
 	}
 	p.reset()
+	p.needsJob = len(pairs) > shardcmd.MaxBatch
 	p.requests = append(p.requests, keyRequest{
-		request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, key: pairs[0][0], write: true, hasPrevious: true,
+		request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, key: pairs[0][0], write: true, hasPrevious: true, anyKeys: anyKeys,
 	})
 }
 

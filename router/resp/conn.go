@@ -119,6 +119,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.writer = writer{proto: 2, flush: c.flush, buffers: &s.buffers}
 	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
+	c.batch.startTxn = c.startTxn
 	c.active.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)
@@ -264,10 +265,10 @@ func (c *conn) dispatch(q request) {
 		c.reject(q, errSubscribeOnly(cmd))
 	case c.tx.open && !cmd.immediate:
 		c.enqueue(cmd, q)
-	case cmd.summarize != nil && !c.batch.takesWhole(cmd.countKeys(q.args)):
-		c.runInParts(cmd, q)
+	case cmd.summarize != nil:
+		c.planMultiKey(cmd, q)
 	case cmd.plan != nil:
-		c.plan(cmd, q)
+		c.plan(cmd, q, nil)
 	case cmd.control != nil:
 		cmd.control(c, q)
 	case cmd.local != nil:
@@ -289,7 +290,8 @@ func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
 
-func (c *conn) plan(cmd *command, q request) {
+// plan adds a command to the batch. group is nil unless its requests must take effect together.
+func (c *conn) plan(cmd *command, q request, group *keyGroup) {
 	if cmd.solo {
 		c.executeBatch()
 	}
@@ -303,8 +305,13 @@ func (c *conn) plan(cmd *command, q request) {
 	} else if c.tracker != nil {
 		r = c.track(cmd, c.planner.requests, r)
 	}
-	if cmd.needsJob && c.planner.refusal == "" {
+	if (cmd.needsJob || c.planner.needsJob) && c.planner.refusal == "" {
 		c.planner.requests, r = c.stepAsJob(cmd.keysOf(q.args), step{requests: c.planner.requests, reply: r})
+	}
+	if group != nil {
+		for i := range c.planner.requests {
+			c.planner.requests[i].group = group
+		}
 	}
 	c.add(c.planner.requests, r, q.bytes)
 	c.planner.reset()

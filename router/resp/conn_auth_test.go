@@ -97,7 +97,7 @@ func TestAScriptIsChargedForTheKeysThatItUses(t *testing.T) {
 		{"for i = 1, 9 do redis.call('incr', KEYS[1]) end", "1 a", 1},
 		{"for i = 1, 9 do redis.call('incr', '{t}' .. i) end", "0", 9},
 		{"for i = 1, 9 do redis.call('get', '{t}' .. i) end", "2 {t}1 {t}2", 9},
-		{"for i = 1, 9 do redis.call('get', '{t}' .. i) end redis.call('get', 'other')", "0", 9},
+		{"for i = 1, 9 do redis.call('get', '{t}' .. i) end redis.call('get', 'other')", "0", 10},
 		{"for i = 1, 9 do redis.call('publish', 'news', i) end", "0", 9},
 		{"redis.call('msetnx', '{t}1', 1, '{t}2', 1, '{t}3', 1)", "0", 3},
 	} {

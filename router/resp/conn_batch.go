@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -32,7 +33,7 @@ const (
 // request. Waiting for each response would cost a round trip per command. So a batch has at most
 // one request in flight per key. Reads of one key share a request, and consecutive writes to one
 // key become one request that the shard applies in order. Any other command on that key ends the
-// batch. tagOrder does the same for transactions and scripts, which may use a whole tag.
+// batch. tagOrder does the same for transactions and scripts, which may use whole tags.
 //
 //	calls   SET a 1   GET b   SET a 2   MGET b c      one per command, in order
 //	refs    0/0       1       0/1       1  2          one per request of a call: slot/nth write
@@ -57,6 +58,8 @@ type batch struct {
 	flush   func() // sends the buffered replies
 	slow    func(cmd *command, key []byte, took time.Duration)
 	seed    maphash.Seed
+	// startTxn starts a request with anyKeys.
+	startTxn func(*kvpb.Request, transact.Options, func(transact.Result))
 	// observe, if set, sees each response before its reply is written.
 	observe func(req *keyRequest, response *kvpb.Response)
 
@@ -71,6 +74,7 @@ type batch struct {
 	byKey     map[uint64]*slot
 	indexed   int
 	tags      tagOrder
+	owners    hashOwners
 	returning returningWrites
 	waited    bool // since the last look at the clock
 
@@ -163,6 +167,8 @@ func (s *slot) canShare(req *keyRequest) bool {
 		return false
 	case s.known != nil, s.wholeTag:
 		return false
+	case s.group != req.group && (req.group != nil || req.write):
+		return false // only a read may join a group, which is started as planned
 	case s.level != req.level:
 		return false // a shard below the higher level would refuse both
 	case s.write && req.write && req.showsPrevious && s.hasPrevious:
@@ -220,6 +226,9 @@ func (b *batch) push(req keyRequest) ref {
 	s := b.slots[b.used]
 	s.keyRequest, s.at = req, b.used
 	b.used++
+	if req.group != nil {
+		req.group.slots = append(req.group.slots, s)
+	}
 	if req.returnsValues() {
 		b.returning.count++
 	}
@@ -306,14 +315,23 @@ func (b *batch) start(upTo int) {
 	if b.begun >= upTo {
 		return
 	}
+	if g := b.slots[upTo-1].group; g != nil {
+		upTo = g.slots[0].at + len(g.slots)
+	}
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
 		s := b.slots[b.begun]
 		switch {
+		case s.group != nil:
+			if s == s.group.slots[0] {
+				s.group.start()
+			}
 		case s.known != nil:
 			b.fill(s, s.known)
 		case s.job != nil:
 			s.job.start(s.respond)
+		case s.anyKeys:
+			b.startTxn(s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
 		default:
 			b.store.Start(b.ctx, s.request, s.respond)
 		}
@@ -390,6 +408,7 @@ func (b *batch) clear() {
 	b.begun = 0
 	b.indexed = 0
 	b.tags = tagOrder{}
+	b.owners.owners = nil
 	b.small.Store(0)
 	b.buffers.Release(b.reserved * requestBytes)
 	b.reserved = 0

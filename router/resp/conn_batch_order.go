@@ -1,18 +1,33 @@
 package resp
 
-import "github.com/miruvor/miruvor/shard/partition"
+import (
+	"iter"
+	"sync"
 
-// tagOrder keeps a pipeline's transactions and scripts in order with its other commands. They
-// may use any key of their tag, so they share a batch only with commands of other tags. Jobs of
-// one tag and user do share it, because the runner keeps their order.
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19).
+//
+// A transaction shares a batch only with commands of other hashes. So does a narrow job, which is
+// expected to stay within one hash. Narrow jobs of one hash and user do share it, because the runner
+// keeps their order. If one leaves its hash after all, hashOwners decides.
+//
+// Any other job is wide, and may use every key. It shares a batch only with the wide jobs next to
+// it, and each follows the one before through one queue of the runner. A job that declares no key
+// has no queue until it has run, so it runs alone.
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active  bool   // the batch has a wholeTag request
-	unknown bool   // and the tag of one is unknown
-	user    string // of the jobs; a new policy can change it between two commands
-	uses    map[partition.Hash]tagUse
-	indexed int // slots in uses
+	active   bool            // the batch has a wholeTag request
+	unknown  bool            // and the tag of one is unknown
+	user     string          // of the jobs; a new policy can change it between two commands
+	lastWide *job            // if set, the batch has only wide jobs
+	trying   *compiledScript // the first script that is wide only because it has never run
+	uses     map[partition.Hash]tagUse
+	indexed  int // slots in uses
 }
 
 type tagUse uint8
@@ -35,6 +50,23 @@ func (req *keyRequest) tagUse() tagUse {
 
 func (req *keyRequest) tagUnknown() bool { return req.wholeTag && len(req.key) == 0 }
 
+func (req *keyRequest) wide() bool { return req.job != nil && req.job.wide }
+
+// keys yields a key for each hash that a request other than a wide job declares.
+func (req *keyRequest) keys() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if !req.anyKeys || !req.wholeTag {
+			yield(req.key)
+			return
+		}
+		for key := range write.TxnKeys(req.request.GetTxn()) {
+			if !yield(key) {
+				return
+			}
+		}
+	}
+}
+
 // admits reports whether a request may run concurrently with the slots.
 func (o *tagOrder) admits(slots []*slot, req *keyRequest) bool {
 	switch {
@@ -42,22 +74,72 @@ func (o *tagOrder) admits(slots []*slot, req *keyRequest) bool {
 		return true
 	case o.unknown, req.tagUnknown(), req.job != nil && o.user != "" && req.job.user != o.user:
 		return false
+	case o.lastWide != nil, req.wide():
+		return o.lastWide != nil && req.wide()
 	case o.uses == nil:
 		o.uses = map[partition.Hash]tagUse{}
 	}
 	for _, s := range slots[o.indexed:] {
-		o.uses[partition.Of(s.key)] = s.tagUse()
+		for key := range s.keys() {
+			o.uses[partition.Of(key)] = s.tagUse()
+		}
 	}
 	o.indexed = len(slots)
-	use, used := o.uses[partition.Of(req.key)]
-	return !used || use == req.tagUse() && use != byTxn
+	for key := range req.keys() {
+		if use, used := o.uses[partition.Of(key)]; used && (use != req.tagUse() || use == byTxn) {
+			return false
+		}
+	}
+	return true
 }
 
 // add records a wholeTag request.
 func (o *tagOrder) add(req *keyRequest) {
 	o.active = true
 	o.unknown = o.unknown || req.tagUnknown()
-	if req.job != nil {
-		o.user = req.job.user
+	j := req.job
+	if j == nil {
+		return
 	}
+	o.user = j.user
+	if !j.wide {
+		return
+	}
+	if o.lastWide != nil {
+		j.submission.After = &o.lastWide.submission
+	}
+	o.lastWide = j
+	if o.trying == nil {
+		o.trying = j.untried
+	}
+}
+
+// hashOwners settles which narrow jobs of a running batch may leave their hash. The other commands
+// may have taken effect already, so a job cannot be put in order with them any more. It may use
+// only a hash that none of them has declared or entered. The jobs' goroutines share the table.
+type hashOwners struct {
+	mu     sync.Mutex
+	owners map[partition.Hash]partition.Hash // the declared hash of those that use each; nil until a job leaves
+}
+
+var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
+	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
+
+// enter gives a hash to the jobs that have declared home.
+func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.owners == nil {
+		h.owners = map[partition.Hash]partition.Hash{}
+		for _, s := range slots {
+			for key := range s.keys() {
+				h.owners[partition.Of(key)] = partition.Of(key)
+			}
+		}
+	}
+	if owner, taken := h.owners[hash]; taken && owner != home {
+		return errOutOfOrder
+	}
+	h.owners[hash] = home
+	return nil
 }

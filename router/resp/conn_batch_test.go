@@ -175,7 +175,7 @@ func TestReadsOfOneKeyShareARequest(t *testing.T) {
 	g := closeGate(m, "gate")
 	c.Send(pipeline("set gate 1"))
 	g.await(t, "gate")
-	c.Send(pipeline("get a", "get a", "mget a b a", "get a"))
+	c.Send(pipeline("get a", "get a", "get b", "get a"))
 	g.open("gate")
 	c.Answer()
 	for range 4 {

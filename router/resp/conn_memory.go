@@ -39,11 +39,16 @@ func (c *conn) chargePlan(cmd *command, q *request) string {
 			keys += max(1, in.cmd.countKeys(in.args))
 		}
 	case cmd.summarize != nil && !c.tx.open:
-		return "" // it runs in parts if it must
+		return "" // planMultiKey decides
 	}
 	if keys <= ownRequests || c.caller.Err() != nil { // an unknown caller's command is not planned
 		return ""
 	}
+	return c.chargeKeys(held, keys)
+}
+
+// chargeKeys adds the requests for so many keys to the bytes that a command holds.
+func (c *conn) chargeKeys(held *int, keys int) string {
 	total := *held + keys*requestBytes
 	switch {
 	case int64(total) > c.server.budget.Max:

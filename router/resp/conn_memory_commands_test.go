@@ -96,6 +96,9 @@ func TestPlansThatFitAreCharged(t *testing.T) {
 		"watch":         script("watch " + keys),
 		"msetnx":        script("msetnx " + keys),
 		"many keys":     script("multi; mget " + keys + "; exec"),
+		"atomic mget":   script("mget " + numbered("k", 16_000)),
+		"atomic mset":   script("mset " + numbered("k", 32_000)),
+		"large job":     script("msetnx " + numbered("k", 16_000)),
 		"many commands": script("multi; " + strings.Repeat("incr a; ", 20_000) + "exec"),
 	} {
 		t.Run(name, func(t *testing.T) { checkCharges(t, "", commands) })
@@ -225,7 +228,7 @@ func (s *probedStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response
 		}
 		respond(result.Response())
 	default:
-		if txn := r.GetTxn(); txn != nil {
+		if txn := txnOf(r); txn != nil {
 			txn.Compare = nil // they would fail in an empty store
 		}
 		newFakeStore().StartInternal(r, respond)

@@ -20,21 +20,24 @@ func TestCommandsInPartsMatchRedis(t *testing.T) {
 	input := redistest.Encode("set", "empty", "") + script(strings.ReplaceAll(
 		"mset KEYS k0 last; mget KEYS empty k0; exists KEYS k0; mset KEYS odd; get k0; del KEYS k0; touch KEYS empty", "KEYS", keys))
 	want := repliesOf(t, redis, input)
-	for _, scarce := range []bool{false, true} {
-		s, addr := serve(t, newFakeStore(), nil)
+	for _, test := range []struct {
+		mode   string
+		scarce bool
+	}{{resp.MultiKeyPerKey, false}, {resp.MultiKeyPerKey, true}, {resp.MultiKeyAtomic, true}} {
+		s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MultiKey = test.mode })
 		release := func() {}
-		if scarce {
+		if test.scarce {
 			release = s.TakeBuffers()
 		}
 		if got := repliesOf(t, addr, input); got != want {
-			t.Errorf("without buffers: %v; the replies end in %q, want %q", scarce, got[max(0, len(got)-200):], want[len(want)-200:])
+			t.Errorf("%+v: the replies end in %q, want %q", test, got[max(0, len(got)-200):], want[len(want)-200:])
 		}
 		release()
 	}
 }
 
 func TestABadKeyInTheLastPartRefusesTheWholeCommand(t *testing.T) {
-	got := converse(t, newFakeStore(), strings.NewReader(script("mset "+numbered("k", 3000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
+	got := converse(t, newFakeStore(), strings.NewReader(script("mset "+numbered("k", 34_000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
 	if got != "-ERR the key has more than 4096 bytes, the maximum\r\n:0\r\n" {
 		t.Errorf("%q", got)
 	}

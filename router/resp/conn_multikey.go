@@ -90,6 +90,7 @@ func (c *conn) planParts(cmd *command, args [][]byte, partKeys func() int) iter.
 type summary struct {
 	keys, existed, failed int
 	first, unknown        *kvpb.ErrorDetail // the first failure, and the first that is no refusal
+	mixed                 bool              // not all failures are the same one, as those of a keyGroup are
 
 	values     [][]byte // of reads, nil for a missing key; collected unless the slice is nil
 	valueBytes int
@@ -120,6 +121,7 @@ func (s *summary) addFailure(d *kvpb.ErrorDetail) {
 	if s.first == nil {
 		s.first = d
 	}
+	s.mixed = s.mixed || d != s.first
 	if s.unknown == nil && d.Kind != kvpb.Kind_KIND_REFUSED {
 		s.unknown = d
 	}
@@ -140,7 +142,8 @@ func (s *summary) addValue(got *kvpb.GetResponse) {
 // writeFailure returns the error for a write in which some keys failed. A refusal promises no
 // effect, so a partly applied command must not return one.
 func (s *summary) writeFailure() string {
-	if s.unknown == nil && s.failed == s.keys {
+	together := s.keys > 1 && !s.mixed
+	if s.failed == s.keys && (s.unknown == nil || together) {
 		return textOf(s.first)
 	}
 	return fmt.Sprintf("UNKNOWN %d of %d keys were written, for the others: %s", s.keys-s.failed, s.keys, textOf(cmp.Or(s.unknown, s.first)))

@@ -29,9 +29,12 @@
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
-//	MGET, MSET and DEL with very many keys      conn_multikey.go
+//	how MGET, MSET and DEL are atomic           conn_multikey_atomic.go
+//	when they and EXEC run as jobs              conn_contention.go
+//	MGET, MSET and DEL per key, in parts        conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	what a script may call; how it commits      script_eval.go; script_job.go
+//	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
 //	a script's retries; for how long            package optimistic; server.go (RetryTime)
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
 //	Lua itself, a script's time limit           package script

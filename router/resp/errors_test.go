@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp"
 )
 
 // failing answers the requests of some keys with a reason.
@@ -27,7 +28,7 @@ func TestErrorsStateTheOutcome(t *testing.T) {
 		"down": kvpb.Reason_REASON_NO_QUORUM, "lost": kvpb.Reason_REASON_CONNECTION_LOST,
 		"busy": kvpb.Reason_REASON_BUSY, "early": kvpb.Reason_REASON_NOT_READY,
 	}}
-	_, addr := serve(t, f, nil)
+	_, addr := serve(t, f, func(c *resp.Config) { c.MultiKey = resp.MultiKeyPerKey })
 	c := redistest.Dial(t, addr)
 	const why = " shard 3  has no quorum\r\n" // line breaks would end the answer
 	for _, step := range []struct {

@@ -18,6 +18,9 @@ func (s *Server) Held() int64 { return s.budget.Used() }
 // Jobs counts the scripts that wait or run.
 func (s *Server) Jobs() int { return int(s.runner.Jobs()) }
 
+// Oversized counts the commands that were too large to be atomic.
+func (s *Server) Oversized() int { return int(s.stats.oversized.Load()) }
+
 // Commits counts the commits of scripts.
 func (s *Server) Commits() int64 { return s.runner.Commits.Load() }
 

@@ -1,19 +1,27 @@
 package resp_test
 
 import (
+	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/fsmtest"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // fakeStore is a router with one shard. hold lets a test delay requests.
 type fakeStore struct {
 	data *fsmtest.Store
+	old  atomic.Bool // the cluster is below level.Transactions
+	// locked makes a lock abort every transaction that gives up at the first.
+	locked atomic.Bool
 
 	mu      sync.Mutex
 	skew    time.Duration // of the shard's clock
@@ -48,9 +56,71 @@ func (s *fakeStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
 	s.Start(context.Background(), r, respond)
 }
 
+type (
+	startFunc   = func(*kvpb.Request, func(*kvpb.Response))
+	respondFunc = func(transact.Result)
+)
+
+func (s *fakeStore) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s *fakeStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.coordinate(s.StartInternal, r, o, respond)
+}
+
+// coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type
+// that has its own Start passes it here.
+func (s *fakeStore) coordinate(start startFunc, r *kvpb.Request, o transact.Options, respond respondFunc) {
+	if s.locked.Load() && o.MaxAborts == 1 {
+		respond(transact.Result{Response: refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
+		return
+	}
+	if txn := r.GetTxn(); txn != nil {
+		if s.old.Load() {
+			respond(transact.Result{Unavailable: true, Response: refuse(kvpb.Reason_REASON_CROSS_SHARD, "")})
+			return
+		}
+		r = &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn, Quiet: o.Quiet}}}
+	}
+	start(r, func(response *kvpb.Response) {
+		result := transact.Result{Response: response}
+		if large := response.GetLargeTxn(); large != nil {
+			result.Response = &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: large.Txn}}
+			if !large.Txn.Succeeded {
+				result.Conflict = new(partition.Hash(large.FailedHash))
+			}
+		}
+		respond(result)
+	})
+}
+
+// txnOf returns the Txn of a request in either form, or nil.
+func txnOf(r *kvpb.Request) *kvpb.TxnRequest { return cmp.Or(r.GetTxn(), r.GetLargeTxn().GetTxn()) }
+
+// readEach answers a Txn of gets for a store that invents its values, and responds at once.
+func readEach(s resp.Store, r *kvpb.Request, respond respondFunc) {
+	result := &kvpb.TxnResponse{Succeeded: true, Applied: true}
+	for _, op := range r.GetTxn().ThenOps {
+		s.Start(context.Background(), &kvpb.Request{Call: &kvpb.Request_Get{Get: op.GetGet()}}, func(got *kvpb.Response) {
+			result.Answers = append(result.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got.GetGet()}})
+		})
+	}
+	respond(transact.Result{Response: &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: result}}})
+}
+
 // do checks a request as a router does, and executes it.
 func (s *fakeStore) do(r *kvpb.Request) *kvpb.Response {
-	if d := request.Check(r); d != nil {
+	var d *kvpb.ErrorDetail
+	switch {
+	case r.GetLargeTxn() != nil:
+		d = write.CheckLargeTxn(r.GetLargeTxn())
+	case r.GetTxn() != nil:
+		d = cmp.Or(request.Check(r), write.CheckOneHash(r.GetTxn()))
+	default:
+		d = request.Check(r)
+	}
+	if d != nil {
 		return kvpb.ErrorResponse(d)
 	}
 	return s.data.Do(r)
@@ -105,4 +175,36 @@ func (s intercepted) Start(ctx context.Context, r *kvpb.Request, respond func(*k
 
 func (s intercepted) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
 	s.Start(context.Background(), r, respond)
+}
+
+func (s intercepted) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s intercepted) StartTxnInternal(r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.coordinate(s.StartInternal, r, o, respond)
+}
+
+func (f *fakeFeed) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond respondFunc) {
+	f.StartTxnInternal(r, o, respond)
+}
+
+func (f *fakeFeed) StartTxnInternal(r *kvpb.Request, o transact.Options, respond respondFunc) {
+	f.coordinate(f.StartInternal, r, o, respond)
+}
+
+func (s *probedStore) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s *probedStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond respondFunc) {
+	s.coordinate(s.StartInternal, r, o, respond)
+}
+
+func (g generous) StartTxn(_ context.Context, r *kvpb.Request, _ transact.Options, respond respondFunc) {
+	readEach(g, r, respond)
+}
+
+func (s forgetful) StartTxn(_ context.Context, r *kvpb.Request, _ transact.Options, respond respondFunc) {
+	readEach(s, r, respond)
 }

@@ -47,12 +47,14 @@ func (f *fakeFeed) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.
 }
 
 func (f *fakeFeed) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
-	response, get := f.do(r), r.GetGet()
-	for _, op := range r.GetTxn().GetThenOps() {
-		get = op.GetGet()
+	response, gets := f.do(r), []*kvpb.GetRequest{r.GetGet()}
+	for _, op := range txnOf(r).GetThenOps() {
+		gets = append(gets, op.GetGet())
 	}
-	if get != nil && f.afterRead != nil {
-		f.afterRead(string(get.Key))
+	for _, get := range gets {
+		if get != nil && f.afterRead != nil {
+			f.afterRead(string(get.Key))
+		}
 	}
 	respond(response)
 }

@@ -23,6 +23,8 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("commands", "Commands of Redis clients.", s.stats.commands.Load),
 		counter("errors", "Commands that were answered with an error.", s.stats.failed.Load),
 		counter("unknown_cursors", "Calls of SCAN with a cursor that this router does not know.", s.stats.cursorsLost.Load),
+		counter("oversized_commands", "Calls of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH that were too large to be atomic, and ran per key.", s.stats.oversized.Load),
+		counter("queued_transactions", "Transactions and commands with several keys that ran like a script, because others wanted the same keys.", s.stats.contended.Load),
 		counter("script_commits", "Commits of scripts. Scripts that wait for the same tag share one.", s.runner.Commits.Load),
 		counter("script_conflicts", "Commits of scripts that failed because another write came first.", s.runner.Conflicts.Load),
 		gauge("pending_scripts", "Scripts that wait or run.", s.runner.Jobs),

@@ -19,10 +19,13 @@ type planner struct {
 	requests []keyRequest
 	// refusal is set if a write is invalid.
 	refusal string
+	// needsJob is set if the requests are too large for a store, although the command usually needs no job.
+	needsJob bool
 }
 
 // reset drops the planned requests, so an idle connection does not retain its last value.
 func (p *planner) reset() {
+	p.needsJob = false
 	clear(p.requests)
 	p.requests = p.requests[:0]
 	if cap(p.requests) > window {
@@ -39,7 +42,9 @@ type keyRequest struct {
 	bytes         int            // of a write
 	hasPrevious   bool           // the response to the write may hold the previous record
 	showsPrevious bool           // the reply includes that record
-	wholeTag      bool           // a transaction or job, which may use any key with the tag of key
+	wholeTag      bool           // a transaction or job, which is ordered by tags; see tagOrder
+	anyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
+	group         *keyGroup      // if set, it takes effect together with the other requests of its command
 	job           *job           // instead of a request
 	known         *kvpb.Response // the response, if no store is needed to know it
 	// derive runs in a job in place of request, which then serves only to check rights. It gets the

@@ -4,8 +4,6 @@ import (
 	"container/list"
 	"sync"
 	"time"
-
-	"github.com/miruvor/miruvor/router/script"
 )
 
 // maxScriptBytes bounds each of the two lists of a scriptCache.
@@ -30,9 +28,9 @@ type scriptList struct {
 type cachedScript struct {
 	sha      string
 	source   []byte
-	compiled *script.Script // nil until this router needs it
-	loaded   bool           // by SCRIPT LOAD
-	flushes  uint64         // of the cache, when the script was looked up
+	compiled *compiledScript // nil until this router needs it
+	loaded   bool            // by SCRIPT LOAD
+	flushes  uint64          // of the cache, when the script was looked up
 }
 
 func (s *cachedScript) bytes() int {

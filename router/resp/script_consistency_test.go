@@ -65,9 +65,8 @@ func TestAScriptDoesNotFailOnAStateThatNeverExisted(t *testing.T) {
 	for _, mishap := range []string{
 		"while true do end",
 		"while true do redis.call('get', '{t}a') end",
-		"redis.call('get', 'other')",
 		"string.rep('x', 1e9)",
-		"for i = 1, 501 do redis.call('get', '{t}' .. i) end",
+		"for i = 1, 16385 do redis.call('set', '{t}' .. i, 1) end",
 		"error('unequal')",
 	} {
 		m := newFakeStore()

@@ -15,7 +15,7 @@ const errNoScript = "NOSCRIPT No matching script. Please use EVAL."
 
 func evalCommands() []command {
 	rows := []command{
-		{name: "eval", since: "2.6.0", summary: "Run a Lua script over the keys of one tag"},
+		{name: "eval", since: "2.6.0", summary: "Run a Lua script"},
 		{name: "evalsha", since: "2.6.0", summary: "Run a stored script", bySHA: true},
 		{name: "eval_ro", since: "7.0.0", flags: "readonly ", summary: "Run a Lua script that only reads"},
 		{name: "evalsha_ro", since: "7.0.0", flags: "readonly ", summary: "Run a stored script that only reads", bySHA: true},
@@ -39,14 +39,17 @@ func runEval(c *conn, cmd *command, q request) {
 		c.add(nil, fails(errText), q.bytes)
 		return
 	}
-	requests, r := c.planJob(call.keys, call.run, call.reply)
+	if c.batch.tags.trying == call.script {
+		c.executeBatch() // its first call shows whether the others may run concurrently
+	}
+	requests, r := c.planJob(call.keys, []*compiledScript{call.script}, call.run, call.reply)
 	c.add(requests, r, q.bytes)
 }
 
 // scriptCall is one call of a script, as a job or as a step of one.
 type scriptCall struct {
 	conn       *conn
-	script     *script.Script
+	script     *compiledScript
 	keys, args [][]byte
 	proto      int
 	readOnly   bool
@@ -70,7 +73,7 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 	if errText != "" {
 		return nil, errText
 	}
-	var s *script.Script
+	var s *compiledScript
 	var err error
 	if in.cmd.bySHA {
 		s, err = c.server.scripts.find(lower(in.args[1]))
@@ -119,7 +122,8 @@ func (s *scriptCall) run(j *job) (err error) {
 	defer end()
 	w := memoryWriter()
 	s.afterCommit = nil
-	s.output, err = server.engine.Run(ctx, s.script, script.Request{
+	j.script = s.script
+	s.output, err = server.engine.Run(ctx, s.script.Script, script.Request{
 		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: s.allowed,
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w.buf, w.proto = w.buf[:0], proto
@@ -134,6 +138,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.used = nil
 	s.killed = errors.Is(err, script.ErrKilled)
 	if err == nil {
+		s.script.noteRun(j)
 		err = j.hold(len(s.output))
 	}
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const increment = "return(redis.call('incr',KEYS[1]))"
 
-func isCommit(r *kvpb.Request) bool { return r.GetTxn() != nil }
+func isCommit(r *kvpb.Request) bool { return txnOf(r) != nil }
 
 // inOneRound sends each pipeline on its own connection, in order, while the queue of tag t is
 // blocked. It returns the last reply to each, and the number of commits.
@@ -59,8 +59,10 @@ func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
 	}
 }
 
+// The cluster's level is too low for several tags and many keys.
 func TestScriptsOfOneRoundFailAlone(t *testing.T) {
 	m := newFakeStore()
+	m.old.Store(true)
 	m.data.Put("{t}a", "0")
 	const count, large = "eval " + increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
 	got, _ := inOneRound(t, m, count,

@@ -36,9 +36,15 @@ type job struct {
 	keys [][]byte
 	body func(*job) error
 
+	submission optimistic.Job
+	oneHash    bool            // of keys
+	wide       bool            // see tagOrder
+	untried    *compiledScript // a script of the job that has never run here
+
 	// Of the current run.
 	ctx    context.Context
 	tx     *optimistic.Tx
+	script *compiledScript // that runs, or ran last
 	held   int             // bytes of its replies
 	moved  int             // bytes that it read and wrote, for quotas
 	unpaid int             // requests beyond those charged at admission, for quotas
@@ -47,13 +53,21 @@ type job struct {
 }
 
 // planJob plans a job. Its body may run several times; committed runs once, after the commit.
-func (c *conn) planJob(keys [][]byte, body func(*job) error, committed reply) ([]keyRequest, reply) {
+func (c *conn) planJob(keys [][]byte, scripts []*compiledScript, body func(*job) error, committed reply) ([]keyRequest, reply) {
 	j := &job{conn: c, user: c.caller.Name(), keys: keys, body: body}
 	if c.batch.observe != nil {
 		j.found = map[string]bool{}
 	}
+	_, j.oneHash = optimistic.HashOf(keys)
+	j.wide = !j.oneHash
+	if j.oneHash && len(scripts) > 0 { // other commands declare all their keys
+		j.submission.Enter = j.enter
+		for _, s := range scripts {
+			j.classify(s)
+		}
+	}
 	req := keyRequest{job: j, wholeTag: true}
-	if _, ok := optimistic.HashOf(keys); ok {
+	if len(keys) > 0 {
 		req.key = keys[0]
 	}
 	return []keyRequest{req}, func(w *writer, _ []*kvpb.Response) {
@@ -74,28 +88,31 @@ func (c *conn) planJob(keys [][]byte, body func(*job) error, committed reply) ([
 
 // stepAsJob plans a single command as a job.
 func (c *conn) stepAsJob(keys [][]byte, s step) ([]keyRequest, reply) {
-	return c.planJob(keys, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
+	return c.planJob(keys, nil, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
 }
 
 func (j *job) start(respond func(*kvpb.Response)) {
-	j.conn.server.runner.Submit(&optimistic.Job{
-		Context: j.conn.ctx, User: j.user, Keys: j.keys, Abandoned: j.conn.hungUp,
-		Run: func(ctx context.Context, tx *optimistic.Tx) error {
-			j.release()
-			clear(j.found)
-			j.ctx = ctx
-			j.tx = tx
-			tx.Found = j.found
-			j.moved, j.unpaid = 0, 0
-			return j.body(j)
-		},
-		Done: func(err error) {
-			j.ctx = nil
-			j.tx = nil
-			j.err = err
-			respond(&kvpb.Response{})
-		},
-	})
+	s := &j.submission
+	s.Context, s.User, s.Keys = j.conn.ctx, j.user, j.keys
+	s.Abandoned = j.conn.hungUp
+	s.Run = j.run
+	s.Done = func(err error) {
+		j.ctx = nil
+		j.tx = nil
+		j.err = err
+		respond(&kvpb.Response{})
+	}
+	j.conn.server.runner.Submit(s)
+}
+
+func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
+	j.release()
+	clear(j.found)
+	j.ctx = ctx
+	j.tx = tx
+	tx.Found = j.found
+	j.moved, j.unpaid = 0, 0
+	return j.body(j)
 }
 
 // runStep runs a queued command, and keeps what its reply needs.
@@ -112,6 +129,9 @@ func (j *job) runStep(s *step) error {
 
 // execute runs the requests of a step, and returns the size of their responses.
 func (j *job) execute(s *step) (size int, err error) {
+	if err := j.prefetch(s.requests); err != nil {
+		return 0, err
+	}
 	s.responses = s.responses[:0]
 	for _, req := range s.requests {
 		response := req.known
@@ -141,6 +161,20 @@ func (j *job) execute(s *step) (size int, err error) {
 	return size, nil
 }
 
+// prefetch reads the keys of a command that has several in one step. MSET needs none of them.
+func (j *job) prefetch(requests []keyRequest) error {
+	if len(requests) == 0 || len(requests) == 1 && requests[0].request.GetBatchWrite() == nil {
+		return nil
+	}
+	var keys [][]byte
+	for i := range requests {
+		if req := &requests[i]; req.request.GetPut() == nil || req.hasPrevious {
+			keys = req.appendKeys(keys)
+		}
+	}
+	return j.tx.Prefetch(keys)
+}
+
 // hold charges n bytes until the job's reply is written.
 func (j *job) hold(n int) error {
 	switch {
@@ -166,8 +200,10 @@ func (c *conn) yieldToScripts() {
 		return
 	}
 	for _, s := range c.batch.slots[:c.batch.used] {
-		if s.write && c.server.runner.Yield(s.key) {
-			return
+		for key := range s.keys() {
+			if s.write && c.server.runner.Yield(key) {
+				return
+			}
 		}
 	}
 }

@@ -31,7 +31,7 @@ func newSharedScripts(mesh *pubsub.Mesh) *sharedScripts {
 }
 
 // add compiles a source, unless it is cached. load is set for SCRIPT LOAD.
-func (c *sharedScripts) add(source []byte, load bool) (*script.Script, error) {
+func (c *sharedScripts) add(source []byte, load bool) (*compiledScript, error) {
 	s, found := c.get(script.SHA(source))
 	if !found {
 		s.source = bytes.Clone(source)
@@ -44,7 +44,7 @@ func (c *sharedScripts) add(source []byte, load bool) (*script.Script, error) {
 }
 
 // find returns nil if no router that answers has the script.
-func (c *sharedScripts) find(sha string) (*script.Script, error) {
+func (c *sharedScripts) find(sha string) (*compiledScript, error) {
 	s, found := c.get(sha)
 	if !found && c.exists(sha) {
 		s, found = c.fetch(sha)
@@ -55,14 +55,17 @@ func (c *sharedScripts) find(sha string) (*script.Script, error) {
 	return c.compile(s)
 }
 
-func (c *sharedScripts) compile(s cachedScript) (_ *script.Script, err error) {
-	if s.compiled == nil {
-		s.compiled, err = script.Compile(s.source)
-		if err == nil {
-			c.put(s)
-		}
+func (c *sharedScripts) compile(s cachedScript) (*compiledScript, error) {
+	if s.compiled != nil {
+		return s.compiled, nil
 	}
-	return s.compiled, err
+	compiled, err := script.Compile(s.source)
+	if err != nil {
+		return nil, err
+	}
+	s.compiled = &compiledScript{Script: compiled}
+	c.put(s)
+	return s.compiled, nil
 }
 
 func (c *sharedScripts) exists(sha string) bool {

@@ -42,7 +42,7 @@ type Config struct {
 	// KeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	KeyspaceEvents string
 	// Recorder samples scripts and published messages, and ShardOf finds the shards of their keys.
-	// Without them these are not reported.
+	// Without them these are not reported, and a shard that refuses a commit fails all its scripts.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
@@ -64,8 +64,10 @@ type Config struct {
 	AllowFlush bool
 	// OpenKill lets every client of a cluster without users close the connections of others.
 	OpenKill bool
-	// SplitMulti lets EXEC run one transaction for each tag instead of refusing several tags.
+	// SplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
 	SplitMulti bool
+	// MultiKey is how MSET, MGET, DEL and the like treat their keys. Default MultiKeyAtomic.
+	MultiKey string
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
 	RetryTime time.Duration
 	// Version appears in INFO and HELLO.
@@ -82,6 +84,7 @@ func (c Config) withDefaults() Config {
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
 	c.CommandTimeout = cmp.Or(c.CommandTimeout, 30*time.Second)
 	c.RetryTime = cmp.Or(c.RetryTime, 5*time.Second)
+	c.MultiKey = cmp.Or(c.MultiKey, MultiKeyAtomic)
 	c.MaxCursors = cmp.Or(c.MaxCursors, 65_536)
 	if c.Guard == nil {
 		c.Guard = guard.Open()
@@ -116,6 +119,8 @@ func (c Config) CheckLimits() error {
 	switch _, knownClasses := parseEventClasses(c.KeyspaceEvents); {
 	case !knownClasses:
 		return fmt.Errorf("--redis-notify-keyspace-events is %q: give letters of A%s, such as KEA", c.KeyspaceEvents, classLetters)
+	case c.MultiKey != MultiKeyAtomic && c.MultiKey != MultiKeyPerKey:
+		return fmt.Errorf("--redis-multi-key is %q: give %s or %s", c.MultiKey, MultiKeyAtomic, MultiKeyPerKey)
 	case c.MaxClients < 1:
 		return fmt.Errorf("--redis-max-clients is %d: give a positive number", c.MaxClients)
 	case c.MaxHeldBytes < maxCommandBytes:
@@ -162,6 +167,8 @@ type stats struct {
 	commands, failed   atomic.Int64
 	bytesIn, bytesOut  atomic.Int64
 	cursorsLost        atomic.Int64
+	contended          atomic.Int64 // transactions that became jobs
+	oversized          atomic.Int64 // commands that were too large to be atomic
 	events             atomic.Int64 // once for each subscription
 }
 
@@ -178,7 +185,10 @@ func New(c Config) (*Server, error) {
 	s.budget.Max = c.MaxHeldBytes
 	s.buffers.Max = c.MaxHeldBytes / 4
 	s.runID = newRunID()
-	s.runner = optimistic.New(optimistic.Config{Start: c.Store.StartInternal, Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime})
+	s.runner = optimistic.New(optimistic.Config{
+		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
+		Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime,
+	})
 	s.engine = script.NewEngine(script.Config{Log: c.Log, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)
 	s.running.all = map[*runningScript]bool{}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
 // Store is this package's interface to the router.
@@ -18,6 +19,10 @@ type Store interface {
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
 	// StartInternal is Start for requests that scripts of several users share. It checks no rights.
 	StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
+	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16.
+	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
+	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
+	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
 	// Status is what INFO and WAIT report.

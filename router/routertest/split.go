@@ -16,8 +16,23 @@ import (
 func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	parent := c.shards[id]
-	c.drain(parent)
+	c.drain(c.shards[id])
+	return c.split(c.shards[id])
+}
+
+// TrySplit is Split for a Script, which must not wait for other requests. It does nothing while the
+// shard has a prepared part.
+func (c *Cluster) TrySplit(id ident.ShardID) (first, second ident.ShardID, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.shards[id].data.Txns().Locked() {
+		return 0, 0, false
+	}
+	first, second = c.split(c.shards[id])
+	return first, second, true
+}
+
+func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 	// The cut is near the middle, and differs in each attempt.
 	width := parent.of.Last - parent.of.First
 	cut := parent.of.First + width/8*partition.Hash(3+c.lastID%3)

@@ -28,7 +28,8 @@ func TestEndToEndRepliesMatchRedis(t *testing.T) {
 				conn.Do("flushall")
 			}
 			redistest.Run(t, redis, ours, redistest.Sequence(1000+seed, 600))
-			redistest.Run(t, redis, ours, redistest.Transactions(1000+seed, 300))
+			redistest.Run(t, redis, ours, redistest.Transactions(1000+seed, 150))
+			redistest.Run(t, redis, ours, redistest.TransactionsOverAnyKeys(2000+seed, 200))
 		})
 	}
 }
@@ -82,13 +83,8 @@ try:
     raise SystemExit("incremented a word")
 except redis.ResponseError as e:
     assert str(e) == "value is not an integer or out of range", e
-for _ in range(20):
-    try:
-        r.pipeline().mset({"tx:%d" % i: i for i in range(1000)}).incr("tx:n").execute()
-        raise SystemExit("a transaction over many tags was accepted")
-    except redis.ResponseError as e:
-        assert "give them one {tag}" in str(e), e
-assert r.keys("tx:*") == [], "safety violation: a refused transaction wrote keys"
+assert r.pipeline().mset({"tx:%d" % i: i for i in range(2000)}).incr("tx:n").get("tx:7").execute() == [True, 1, "7"]
+assert r.delete(*r.keys("tx:*")) == 2001
 assert r.pipeline().incr("{tx}n").expire("{tx}n", 100).get("{tx}m").execute() == [1, True, None]
 with r.lock("lock", timeout=100) as lock:
     assert lock.extend(100) and r.ttl("lock") > 100
@@ -150,22 +146,14 @@ func goRedis(t *testing.T, c *cluster) {
 	if got := r.Get(ctx, "shared").Val(); got != "by miructl" {
 		t.Errorf("go-redis reads %q", got)
 	}
-	// Atomic over the keys of a tag, refused over shards before anything is done.
-	if ok, err := r.MSetNX(ctx, "{go}a", 1, "{go}b", 2).Result(); err != nil || !ok {
-		t.Error(ok, err)
-	}
-	var crossed bool
-	for i := range 20 {
-		_, err := r.MSetNX(ctx, fmt.Sprint("one", i), 1, fmt.Sprint("two", i), 2).Result()
-		if err != nil && strings.HasPrefix(err.Error(), "CROSSSLOT ") {
-			crossed = true
-			if n := r.Exists(ctx, fmt.Sprint("one", i), fmt.Sprint("two", i)).Val(); n != 0 {
-				t.Errorf("%d keys were written by a refused MSETNX", n)
-			}
+	for i := range 10 {
+		one, two, three := fmt.Sprint("one", i), fmt.Sprint("two", i), fmt.Sprint("three", i)
+		if ok, err := r.MSetNX(ctx, one, 1, two, 2).Result(); err != nil || !ok {
+			t.Error(ok, err)
 		}
-	}
-	if !crossed {
-		t.Error("no MSETNX of 20 over two keys met two shards")
+		if ok, err := r.MSetNX(ctx, three, 3, two, 3).Result(); err != nil || ok || r.Exists(ctx, one, two, three).Val() != 2 {
+			t.Error("safety violation: an MSETNX of a key that exists:", ok, err)
+		}
 	}
 	// cluster status lists the Redis address.
 	if out := c.ctl("cluster", "status"); !strings.Contains(out, "redis "+c.router.redis) {

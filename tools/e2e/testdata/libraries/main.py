@@ -44,6 +44,8 @@ def watch():
 
     concurrently(20, lambda i: clients[i].transaction(add, "py:watched"))
     assert clients[0].get("py:watched") == b"20", "safety violation: an update was lost"
+    # A pipeline is a transaction by default.
+    assert clients[0].pipeline().incr("py:watched").set("py:other", 1).get("py:none").execute() == [21, True, None]
 
 
 def limiter():
@@ -69,8 +71,7 @@ def cache():
     assert a.add("hits", 0) and not b.add("hits", 5)
     concurrently(30, lambda i: caches[str(i)].incr("hits"))
     assert b.get("hits") == 30, "safety violation: an increment was lost"
-    # set_many is a transaction, so its keys need a common tag.
-    pages = {"{t}1": [1], "{t}2": "two"}
+    pages = {f"page{i}": [i] for i in range(20)}  # set_many is a transaction
     a.set_many(pages)
     assert b.get_many(list(pages)) == pages
 

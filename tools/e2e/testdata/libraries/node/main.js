@@ -57,9 +57,10 @@ async function cache() {
   const [a, b] = urls.map((url) => new Keyv(new KeyvRedis(url)))
   await a.set('page', { size: 1 }, 600_000)
   assert.deepEqual(await b.get('page'), { size: 1 })
-  // setMany is a transaction, so its keys need a common tag.
-  await a.setMany([{ key: '{t}1', value: 1 }, { key: '{t}2', value: 2, ttl: 600_000 }])
-  assert.deepEqual(await b.getMany(['{t}1', '{t}2', 'none']), [1, 2, undefined])
+  // setMany is a transaction, and hides its errors.
+  const numbers = [...Array(20).keys()]
+  await a.setMany(numbers.map((n) => ({ key: `page${n}`, value: n, ttl: n % 2 ? 600_000 : undefined })))
+  assert.deepEqual(await b.getMany([...numbers.map((n) => `page${n}`), 'none']), [...numbers, undefined])
   await b.clear()
   assert.equal(await a.has('page'), false)
 }

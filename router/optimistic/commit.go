@@ -1,0 +1,132 @@
+package optimistic
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// A comparison of few and small reads repeats them if it fails, which saves a round trip.
+// Larger outcomes would not be kept for retries (T4).
+const (
+	maxRereadKeys  = 16
+	maxRereadBytes = 16 << 10
+)
+
+// commit is a Txn that compares what a round has read, with or without its writes.
+type commit struct {
+	txn  *kvpb.TxnRequest
+	hash partition.Hash // of one of its keys
+	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
+	small bool
+}
+
+// commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
+func (tx *Tx) commitRequest() commit {
+	var writes []*kvpb.TxnOp
+	for _, e := range tx.entries {
+		if e.written() {
+			writes = append(writes, write.ToTxn(e.request()))
+		}
+	}
+	if len(writes) == 0 && tx.consistent() {
+		return commit{}
+	}
+	c := tx.comparison()
+	c.txn.ThenOps = writes
+	return c
+}
+
+// request returns one write with the effect of all writes to the entry.
+func (e entry) request() *kvpb.Request {
+	w := write.Write{Op: command.Put, Key: e.key, Value: e.value, Expiry: e.newExpiry}
+	switch {
+	case !e.exists:
+		w = write.Write{Op: command.Delete, Key: e.key}
+	case !e.newValue:
+		w.Op, w.Value = command.Expire, nil
+	case e.newExpiry == nil:
+		w.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
+	}
+	return w.Request()
+}
+
+// comparison returns a commit without writes that succeeds if no key that was read has changed.
+func (tx *Tx) comparison() commit {
+	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}} // no write of a commit can be refused
+	seen, several := false, false
+	for key, e := range tx.entries {
+		several = several || seen && e.hash != c.hash
+		seen, c.hash = true, e.hash
+		if !e.blind {
+			c.txn.Compare = append(c.txn.Compare, Unchanged(e.key, tx.reads[key].GetResponse))
+		}
+	}
+	c.small = !several && len(tx.entries) <= smallTx.keys
+	if c.small && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
+		for _, compare := range c.txn.Compare {
+			c.txn.ElseOps = append(c.txn.ElseOps, write.ToTxn(getRequest(compare.Key)))
+		}
+	}
+	return c
+}
+
+// Unchanged returns the comparison that holds while a key is as it was read. Nil means absent.
+func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
+	if was.GetFound() {
+		return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Version{Version: was.Version}}}
+	}
+	return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}
+}
+
+// send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
+// the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
+func (r *Runner) send(c commit) error {
+	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
+	if !c.small {
+		return r.sendOverAnyKeys(request, c.hash)
+	}
+	reads := c.txn.ElseOps
+	responses := make(chan *kvpb.Response, 1)
+	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
+	response := <-responses
+	switch d := response.GetError(); {
+	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
+		return &conflict{hash: c.hash} // the new values did not fit into the response
+	case d != nil:
+		return kvpb.Error(d)
+	case !response.GetTxn().Succeeded:
+		return &conflict{hash: c.hash, reads: reads, answers: response.GetTxn().Answers}
+	}
+	return nil
+}
+
+// sendOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
+func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash) error {
+	results := make(chan transact.Result, 1)
+	options := transact.Options{Quiet: true, NoVersions: true, Validate: true, MaxAborts: claimAfter}
+	r.config.StartTxn(request, options, func(result transact.Result) { results <- result })
+	result := <-results
+	if result.Conflict != nil {
+		hash = *result.Conflict
+	}
+	switch d := result.Response.GetError(); {
+	case result.Unavailable:
+		r.Confine()
+		return &conflict{confine: true}
+	case LockedOut(result):
+		return &conflict{hash: hash}
+	case d != nil:
+		return kvpb.Error(d)
+	case !result.Response.GetTxn().Succeeded:
+		return &conflict{hash: hash}
+	}
+	return nil
+}
+
+// LockedOut reports whether a transaction gave up, without an effect, because of the locks of others.
+func LockedOut(result transact.Result) bool {
+	return result.Conflict != nil && result.Response.GetError().GetReason() == kvpb.Reason_REASON_BUSY
+}

@@ -1,0 +1,144 @@
+package optimistic
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// fetchWindow bounds the reads of a round that are in flight. Their values are charged only on arrival.
+const fetchWindow = 64
+
+// fetch is a group of concurrent reads.
+type fetch struct {
+	unsent   [][]byte
+	inFlight int
+	results  chan fetched
+	// needed is set if a job cannot go on without the keys. Otherwise they are read in advance, as
+	// far as they fit, and load tries the others again.
+	needed bool
+}
+
+type fetched struct {
+	key      []byte
+	response *kvpb.Response
+}
+
+// prefetch reads the expected keys of a round, so that most jobs never wait while they run.
+func (tx *Tx) prefetch(jobs []*Job) {
+	var f fetch
+	for _, j := range jobs {
+		if len(f.unsent) >= smallTx.keys {
+			break
+		}
+		if !j.Overwrites {
+			tx.addMissing(&f, j.leadingKeys())
+		}
+	}
+	_ = tx.await(&f, false) // only a needed read or a suspension is an error
+}
+
+// Prefetch reads in one step the keys that the job's next command is going to use.
+func (tx *Tx) Prefetch(keys [][]byte) error {
+	if tx.runner == nil {
+		return nil
+	}
+	f := &fetch{}
+	tx.addMissing(f, keys[:min(len(keys), tx.limit.keys)])
+	return tx.await(f, true)
+}
+
+// addMissing adds the keys that are neither known nor asked for, unless their hash has failed.
+func (tx *Tx) addMissing(f *fetch, keys [][]byte) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	for _, key := range keys {
+		_, asked := tx.reads[string(key)]
+		_, used := tx.entries[string(key)]
+		if !asked && !used && command.CheckKey(key) == nil && (tx.failed == nil || tx.failed[partition.Of(key)] == nil) {
+			tx.reads[string(key)] = read{}
+			f.unsent = append(f.unsent, key)
+		}
+	}
+}
+
+// fetchOne reads a key that was not prefetched. After a failed read of its hash it fails at once,
+// so that the jobs of a round do not each wait for an unavailable shard.
+func (tx *Tx) fetchOne(key []byte, hash partition.Hash) error {
+	if tx.failed[hash] == nil {
+		if err := tx.await(&fetch{unsent: [][]byte{key}, needed: true}, true); err != nil {
+			return err
+		}
+	}
+	if d := tx.failed[hash]; d != nil {
+		tx.readFailed = true
+		return kvpb.Error(d)
+	}
+	return nil
+}
+
+// await completes a fetch. During a job's run it may suspend the job instead.
+func (tx *Tx) await(f *fetch, inRun bool) error {
+	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
+		var slow <-chan time.Time
+		if inRun && !tx.rerun {
+			slow = time.After(slowRead)
+		}
+		select {
+		case result := <-f.results:
+			if err := tx.completeRead(f, result); err != nil {
+				return err
+			}
+		case <-slow:
+			if len(tx.runner.running) > maxRunning/2 {
+				return suspended{f.clone()}
+			}
+		}
+	}
+	return nil
+}
+
+// clone lets the fetch of a job that is not suspended stay on the stack.
+func (f *fetch) clone() *fetch {
+	c := *f
+	return &c
+}
+
+// sendReads fills the window.
+func (tx *Tx) sendReads(f *fetch) {
+	if f.results == nil && len(f.unsent) > 0 {
+		f.results = make(chan fetched, min(len(f.unsent), fetchWindow))
+	}
+	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
+		key := f.unsent[0]
+		f.unsent = f.unsent[1:]
+		tx.runner.config.Start(getRequest(key), func(r *kvpb.Response) { results <- fetched{key, r} })
+	}
+}
+
+// completeRead keeps a record or a failure. A failed read fails only the jobs that use its hash (X20).
+func (tx *Tx) completeRead(f *fetch, result fetched) error {
+	f.inFlight--
+	if d := result.response.GetError(); d != nil {
+		if tx.failed == nil {
+			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}
+		}
+		tx.failed[partition.Of(result.key)] = d
+		f.unsent = nil // each window might wait as long again
+		return nil
+	}
+	r := read{GetResponse: result.response.GetGet()}
+	if f.needed {
+		return tx.remember(result.key, r)
+	}
+	if tx.readBytes >= maxCommitBytes || tx.remember(result.key, r) != nil {
+		f.unsent = nil
+	}
+	return nil
+}
+
+func getRequest(key []byte) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key}}}
+}

@@ -1,0 +1,103 @@
+package optimistic
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// maxLeadingKeys is how many of a job's declared keys choose its queue and are read in advance.
+const maxLeadingKeys = 64
+
+// Job is one transaction.
+type Job struct {
+	// Context is the parent of the contexts of Run.
+	Context context.Context
+	User    string
+	// Keys are those that Run is expected to use; it may use any others. The jobs of a user whose
+	// Keys all have the same hash take effect in the order of Submit.
+	Keys [][]byte
+	// Overwrites is set if Run reads none of its Keys.
+	Overwrites bool
+	// After, if set, is a job that was submitted earlier and must take effect first. Both need Keys.
+	After *Job
+	// Run may be called several times, and only the last call counts. An error discards its
+	// writes. Run must return the errors of Tx, and the cause of its context, unchanged.
+	Run func(context.Context, *Tx) error
+	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
+	// must all have the same. After an error the hash is not used. It must not block.
+	Enter func(partition.Hash) error
+	// Abandoned reports whether the caller has left. It must not block.
+	Abandoned func() bool
+	// Done is called once, with nil after the commit. It must not block.
+	Done func(error)
+
+	submitted time.Time
+	queue     queueRef
+	hashes    []partition.Hash  // of the leading keys, each once
+	hashSpace [1]partition.Hash // saves most jobs an allocation
+	oneHash   bool              // all Keys have hashes[0]
+	// entered has a key of each further hash that a run has used.
+	entered map[partition.Hash][]byte
+}
+
+// declare notes the hashes of the job's keys, of which it must have some.
+func (j *Job) declare() {
+	j.hashSpace[0], j.oneHash = HashOf(j.Keys)
+	if j.oneHash {
+		j.hashes = j.hashSpace[:]
+		return
+	}
+	for _, key := range j.leadingKeys() {
+		if hash := partition.Of(key); !slices.Contains(j.hashes, hash) {
+			j.hashes = append(j.hashes, hash)
+		}
+	}
+}
+
+func (j *Job) leadingKeys() [][]byte { return j.Keys[:min(len(j.Keys), maxLeadingKeys)] }
+
+// HashOf returns the hash of the keys, if they have exactly one.
+func HashOf(keys [][]byte) (partition.Hash, bool) {
+	if len(keys) == 0 {
+		return 0, false
+	}
+	hash := partition.Of(keys[0])
+	for _, key := range keys[1:] {
+		if partition.Of(key) != hash {
+			return 0, false
+		}
+	}
+	return hash, true
+}
+
+// enter precedes every use of a key.
+func (j *Job) enter(key []byte, hash partition.Hash) error {
+	if slices.Contains(j.hashes, hash) || j.entered[hash] != nil {
+		return nil
+	}
+	if j.Enter != nil {
+		if err := j.Enter(hash); err != nil {
+			return err
+		}
+	}
+	if j.entered == nil {
+		j.entered = map[partition.Hash][]byte{}
+	}
+	j.entered[hash] = key
+	return nil
+}
+
+// uses reports whether the job has declared or used a key of a shard.
+func (j *Job) uses(shard ident.ShardID, shardOf func(key []byte) ident.ShardID) bool {
+	inShard := func(key []byte) bool { return shardOf(key) == shard }
+	for _, key := range j.entered {
+		if inShard(key) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(j.Keys, inShard)
+}

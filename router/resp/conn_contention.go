@@ -1,0 +1,120 @@
+package resp
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// contender is a Txn or an atomic batch over any keys on its way to the stores (X15).
+//
+// Transactions over shards that want the same keys abort each other, and with enough of them hardly
+// any commits. Jobs on the same keys share a commit instead. So a transaction that a lock has aborted
+// becomes a job. Its queue then holds its hashes, and further writes to those join the queue at once,
+// until it has drained.
+//
+// It changes its way only after a refusal, which had no effect (X10).
+type contender struct {
+	conn    *conn
+	user    string
+	request *kvpb.Request
+	options transact.Options
+	respond func(transact.Result)
+}
+
+// startTxn starts a request whose rights have been checked. A Redis reply shows no versions.
+func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
+	o.NoVersions = true
+	t := &contender{conn: c, user: c.caller.Name(), request: r, options: o, respond: respond}
+	if t.writesQueuedKeys() {
+		t.runAsJob()
+		return
+	}
+	o.MaxAborts = 1
+	c.server.config.Store.StartTxn(c.ctx, r, o, func(result transact.Result) {
+		if optimistic.LockedOut(result) {
+			t.runAsJob()
+			return
+		}
+		respond(result)
+	})
+}
+
+// writesQueuedKeys is false for a write of one hash, which takes no locks.
+func (t *contender) writesQueuedKeys() bool {
+	runner, txn := t.conn.server.runner, t.request.GetTxn()
+	if runner.Jobs() == 0 || txn != nil && !write.TxnWrites(txn) {
+		return false
+	}
+	keys, _ := t.keys()
+	_, oneHash := optimistic.HashOf(keys)
+	return !oneHash && runner.Queued(t.user, keys)
+}
+
+// keys returns all keys, and those that are not just overwritten.
+func (t *contender) keys() (all, read [][]byte) {
+	add := func(key []byte, overwritten bool) {
+		all = append(all, key)
+		if !overwritten {
+			read = append(read, key)
+		}
+	}
+	for _, w := range t.request.GetBatchWrite().GetWrites() {
+		add(write.Of(w).Key, false)
+	}
+	for _, compare := range t.request.GetTxn().GetCompare() {
+		add(compare.Key, false)
+	}
+	for _, op := range t.request.GetTxn().GetThenOps() {
+		if get := op.GetGet(); get != nil {
+			add(get.Key, false)
+			continue
+		}
+		put := op.GetWrite().GetPut()
+		add(write.Of(op.GetWrite()).Key, put != nil && put.Condition == nil && put.Expiry == nil && !put.ReturnPrevious)
+	}
+	return all, read
+}
+
+func (t *contender) runAsJob() {
+	c := t.conn
+	c.server.stats.contended.Add(1)
+	keys, read := t.keys()
+	var response *kvpb.Response
+	c.server.runner.Submit(&optimistic.Job{
+		Context: c.ctx, User: t.user, Keys: keys, Overwrites: len(read) == 0, Abandoned: c.hungUp,
+		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
+			if err := tx.Prefetch(read); err != nil {
+				return err
+			}
+			response, err = tx.Do(t.request)
+			return err
+		},
+		Done: func(err error) {
+			if err != nil {
+				t.fail(err)
+				return
+			}
+			c.sampleInJob(&keyRequest{request: t.request, key: keys[0]}, response)
+			if c.caller.Metered() {
+				c.caller.ChargeResponse(response.SizeVT())
+			}
+			t.respond(transact.Result{Response: response})
+		},
+	})
+}
+
+// fail handles the error of the job. What a job cannot hold goes to the coordinator after all.
+func (t *contender) fail(err error) {
+	switch d := kvpb.DetailOf(err); {
+	case d == nil:
+		t.respond(transact.Result{Response: refused(kvpb.Reason_REASON_FAULT, err.Error())})
+	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD, d.Reason == kvpb.Reason_REASON_TOO_LARGE:
+		go t.conn.server.config.Store.StartTxn(t.conn.ctx, t.request, t.options, t.respond)
+	default:
+		t.respond(transact.Result{Response: kvpb.ErrorResponse(d)})
+	}
+}

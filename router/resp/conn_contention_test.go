@@ -1,0 +1,68 @@
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+)
+
+func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
+	m := newFakeStore()
+	m.locked.Store(true)
+	s, addr := serve(t, m, nil)
+	theirs, ours := redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, addr)
+	redistest.Run(t, theirs, ours, redistest.Sequence(1, 1000))
+	if s.Commits() == 0 {
+		t.Error("no command ran as a job")
+	}
+	redistest.Run(t, theirs, ours, redistest.TransactionsOverAnyKeys(1, 1500))
+}
+
+func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
+	var calls []string
+	for i := range 10 {
+		calls = append(calls, fmt.Sprintf("mset {t}a %d b %[1]d", i), "multi; incr {t}a; incr b; exec")
+	}
+	m := newFakeStore()
+	got, commits := inOneRound(t, m, append(calls, "del {t}a none")...)
+	if want := "[" + strings.Repeat("+OK *2 ", 10) + ":1]"; fmt.Sprint(got) != want || commits > 10 || string(m.data.Get("b").Value) != "10" {
+		t.Errorf("%v in %d commits, and b is %v", got, commits, m.data.Get("b"))
+	}
+}
+
+func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
+	m := newFakeStore()
+	m.old.Store(true)
+	if got, _ := inOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.data.Len() != 4 {
+		t.Errorf("%v, with %d keys", got, m.data.Len())
+	}
+}
+
+func TestATransactionThatBecomesAJobReportsTTLsByTheTimeOfTheShard(t *testing.T) {
+	m := newFakeStore()
+	m.skew = time.Hour
+	m.locked.Store(true)
+	c := dialNew(t, m, nil)
+	exchange(t, c, "set a 1 ex 100; multi", "+OK +OK")
+	c.Do("ttl", "a")
+	c.Do("incr", "b")
+	var ttl int
+	if got := c.Do("exec"); !strings.HasPrefix(got, "*2") {
+		t.Error(got)
+	} else if fmt.Sscanf(got, "*2\r\n:%d", &ttl); ttl < 1 || ttl > 100 {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestATransactionThatIsTooLargeForAJobStaysAtomic(t *testing.T) {
+	m := newFakeStore()
+	m.locked.Store(true)
+	s, addr := serve(t, m, nil)
+	value := strings.Repeat("v", 4<<20-1000)
+	if exchange(t, redistest.Dial(t, addr), "mset a "+value+" b "+value, "+OK"); s.Oversized() != 0 || m.data.Len() != 2 {
+		t.Errorf("%d commands ran per key, and there are %d keys", s.Oversized(), m.data.Len())
+	}
+}

@@ -1,0 +1,54 @@
+package resp
+
+import (
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/router/script"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// compiledScript is a script, and what this router has seen of the keys that it uses.
+//
+// Nothing in a script tells whether it keeps to its declared keys, and a pipeline must know that in
+// advance (see tagOrder). Most scripts do, and their calls should run concurrently. So a router
+// goes by the calls so far that declared one hash.
+type compiledScript struct {
+	*script.Script
+	reach atomic.Uint32
+}
+
+// The reach of a script only grows.
+const (
+	untried = iota
+	staysInHash
+	leavesHash
+)
+
+// classify decides whether a job that declares one hash is wide.
+func (j *job) classify(s *compiledScript) {
+	switch s.reach.Load() {
+	case untried:
+		j.wide, j.untried = true, s
+	case leavesHash:
+		j.wide = true
+	}
+}
+
+// noteRun follows a complete run of the script.
+func (s *compiledScript) noteRun(j *job) {
+	if j.oneHash && s.reach.Load() == untried {
+		s.reach.CompareAndSwap(untried, staysInHash)
+	}
+}
+
+// enter is called before the running script uses a hash that its job has not declared.
+func (j *job) enter(hash partition.Hash) error {
+	if j.script != nil {
+		j.script.reach.Store(leavesHash)
+	}
+	if j.wide {
+		return nil
+	}
+	b := j.conn.batch
+	return b.owners.enter(b.slots[:b.used], partition.Of(j.keys[0]), hash)
+}

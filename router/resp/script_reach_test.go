@@ -1,0 +1,99 @@
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// incrementArgs declares one key, and uses the one in its argument too.
+const incrementArgs = "if(ARGV[1])then--[[]]redis.call('incr',ARGV[1])end--[[]]return(redis.call('incr',KEYS[1]))"
+
+// dialSlowScripts connects to a store at which the reads of the key "slow" are overtaken by all
+// requests that are under way.
+func dialSlowScripts(t *testing.T) *redistest.Conn {
+	return dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		if string(r.GetGet().GetKey()) == "slow" {
+			time.Sleep(20 * time.Millisecond) // a slow shard
+		}
+		return nil
+	}}, nil)
+}
+
+func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
+	c := dialSlowScripts(t)
+	for i := range 2 { // it has never run, and then it is known to leave
+		exchange(t, c, "set b 10; eval "+incrementArgs+" 1 slow b; get b", fmt.Sprintf("+OK :%d 11", i+1))
+	}
+	exchange(t, c, "eval "+incrementArgs+" 1 slow b; eval "+incrementArgs+" 1 b; rename b c; get c", ":3 :13 +OK 13")
+}
+
+func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
+	const call = "eval " + incrementArgs + " 1 "
+	for pipeline, want := range map[string]string{
+		call + "slow b; set b 10":                     "-TRYAGAIN +OK",
+		call + "slow b; multi; incr c; incr b; exec":  "-TRYAGAIN +OK +QUEUED +QUEUED *2 :1 :1",
+		call + "slow b; " + call + "c b":              "-TRYAGAIN :1",
+		call + "slow b; " + call + "slow b; set c 10": ":1 :2 +OK",
+	} {
+		c := dialSlowScripts(t)
+		exchange(t, c, call+"a", ":1") // so far it keeps to its tag
+		exchange(t, c, pipeline, want)
+		exchange(t, c, "del slow", fmt.Sprint(":", 1-strings.Count(want, "TRYAGAIN")))
+		exchange(t, c, call+"slow b; set b 20; get b", ":1 +OK 20")
+	}
+}
+
+// The store answers no commit of a call until all but the first call have sent theirs.
+func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
+	const calls = 10
+	var commits sync.WaitGroup
+	commits.Add(calls)
+	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		switch {
+		case r.GetLargeTxn() != nil:
+			return refuse(kvpb.Reason_REASON_FAULT, "a commit over several tags")
+		case isCommit(r) && string(r.GetTxn().Compare[0].Key) != "first":
+			commits.Done()
+			commits.Wait()
+		}
+		return nil
+	}}, nil)
+	pipeline := "eval " + increment + " 1 first"
+	for i := range calls {
+		pipeline += fmt.Sprintf("; eval %s 1 k%d", increment, i)
+	}
+	exchange(t, c, pipeline, strings.TrimSpace(strings.Repeat(":1 ", calls+1)))
+}
+
+func TestAScriptMayUseThousandsOfKeysWithoutTags(t *testing.T) {
+	c := dialNew(t, newFakeStore(), nil)
+	const fill = "for i = 1, tonumber(ARGV[1]) do redis.call('set', 'k' .. i, i) end return redis.call('exists', 'k1', 'k2')"
+	if got := c.Do("eval", fill, "0", "16385"); !strings.Contains(got, "more than 16384 keys") || c.Do("dbsize") != ":0\r\n" {
+		t.Errorf("%q", got)
+	}
+	if got := c.Do("eval", fill, "0", "16384"); got != ":2\r\n" || c.Do("dbsize") != ":16384\r\n" {
+		t.Errorf("%q", got)
+	}
+}
+
+// The store answers no read until it has been asked for all.
+func TestACommandOfAScriptReadsItsKeysInOneStep(t *testing.T) {
+	for command, want := range map[string]string{"'exists','a','b','c'": ":0", "'del','a','b','c'": ":0", "'msetnx','a',1,'b',1,'c',1": ":1"} {
+		var reads sync.WaitGroup
+		reads.Add(3)
+		c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+			if get := r.GetGet(); get != nil && string(get.Key) != "d" {
+				reads.Done()
+				reads.Wait()
+			}
+			return nil
+		}}, nil)
+		exchange(t, c, "eval return(redis.call("+command+")) 1 d", want)
+	}
+}
