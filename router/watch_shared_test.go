@@ -6,7 +6,9 @@ import (
 	"iter"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -179,4 +181,22 @@ func TestTheWatchesOfAClientDoNotWaitForEachOther(t *testing.T) {
 	stopQuick()
 	waittest.Until(t, "one watch has ended", func() bool { return h.metric(t, "miruvor_router_watches") == 1 })
 	slow(client.EventPut, rounds*keys)
+}
+
+func TestAWatchAtItsWindowDoesNotDelayTheRoutersStop(t *testing.T) {
+	h := open(t, 1, router.Config{StopTimeout: time.Hour})
+	s := h.openShared(within(t, 10*time.Second), t, &kvpb.WatchControl{Id: 1, Start: &kvpb.WatchRequest{}})
+	if _, err := s.next(); err != nil {
+		t.Fatal(err)
+	}
+	h.put(t, "k", strings.Repeat("v", kvpb.WatchWindowBytes))
+	if _, err := s.next(); err != nil {
+		t.Fatal(err)
+	}
+	var stopped sync.WaitGroup
+	defer stopped.Wait()
+	stopped.Go(func() { h.stop() })
+	if _, err := s.next(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+		t.Errorf("the watch ended with %v", err)
+	}
 }

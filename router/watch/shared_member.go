@@ -11,13 +11,13 @@ import (
 // member is a watch on a shared stream.
 //
 // At any time it is parked, or scheduled, or has one owner that runs its turns: the stream's
-// goroutine or one of its own. The caller that clears parked schedules it.
+// goroutine or one of its own. The notification that finds it parked schedules it.
 type member struct {
 	stream *shared
 	watch  *watch
 	id     uint64
 	cancel context.CancelFunc
-	parked atomic.Bool
+	state  atomic.Uint32
 	// unread counts the bytes that were sent and that the client has not acknowledged.
 	unread       atomic.Int64
 	acknowledged chan struct{}
@@ -26,6 +26,13 @@ type member struct {
 	onStream bool // the owner is the stream's goroutine, which must not wait
 	inState  bool
 }
+
+// The states of a member. They are one word, so that an owner is done with it the moment it parks.
+const (
+	running  = iota
+	notified // scheduled, or running and due for another turn
+	parked
+)
 
 func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.ErrorDetail) {
 	m := &member{stream: s, id: id, acknowledged: make(chan struct{}, 1)}
@@ -61,7 +68,7 @@ func (m *member) work() {
 // else to a goroutine.
 func (m *member) resume(now time.Time) {
 	w := m.watch
-	w.takeWake()
+	m.unpark()
 	var due delivery
 	small := false
 	if m.unread.Load() < kvpb.WatchWindowBytes {
@@ -81,16 +88,18 @@ func (m *member) resume(now time.Time) {
 	m.park()
 }
 
-// park gives up the ownership. A notification that came before it found the member not parked.
+// unpark begins a turn, which covers all notifications so far.
+func (m *member) unpark() { m.state.Store(running) }
+
+// park gives up the ownership.
 func (m *member) park() {
-	m.parked.Store(true)
-	if m.watch.takeWake() {
-		m.wake()
+	if !m.state.CompareAndSwap(running, parked) {
+		m.stream.schedule(m)
 	}
 }
 
 func (m *member) wake() {
-	if m.parked.CompareAndSwap(true, false) {
+	if m.state.Swap(notified) == parked {
 		m.stream.schedule(m)
 	}
 }
@@ -120,7 +129,7 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 }
 
 // awaitRoom waits until the client has read enough of this watch, and of the stream. The state has
-// a timeout, because it holds the slot of a scan.
+// a timeout, because it holds the slot of a scan. A router that stops does not wait for a slow watch.
 func (m *member) awaitRoom() error {
 	ctx := m.watch.ctx
 	if timeout := m.stream.stream.StateTimeout; m.inState {
@@ -131,6 +140,8 @@ func (m *member) awaitRoom() error {
 	for m.unread.Load() >= kvpb.WatchWindowBytes {
 		select {
 		case <-m.acknowledged:
+		case <-m.stream.hub.running.Done():
+			return kvpb.Error(shuttingDown())
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -285,13 +285,3 @@ func (w *watch) notify() {
 		w.member.wake()
 	}
 }
-
-// takeWake reports whether notify was called since the last time.
-func (w *watch) takeWake() bool {
-	select {
-	case <-w.wake:
-		return true
-	default:
-		return false
-	}
-}
