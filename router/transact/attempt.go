@@ -118,6 +118,10 @@ func (a *attempt) accept(p participant) {
 		return
 	}
 	p.Prepared = p.prepare.response.GetTxnPrepare()
+	if p.Message.Batch {
+		a.thenBytes = omitValues(p.Prepared.ThenBranch, a.thenBytes)
+		return
+	}
 	a.thenBytes = limitValues(p.Prepared.ThenBranch, a.thenBytes)
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
@@ -132,6 +136,17 @@ func limitValues(b *kvpb.TxnBranch, sum int) int {
 		b.Applied = false
 		b.TooLarge = true
 		b.Results = nil
+	}
+	return sum
+}
+
+// omitValues is limitValues for a batch, which is applied without the previous values that do not fit.
+func omitValues(b *kvpb.TxnBranch, sum int) int {
+	for _, r := range b.GetResults() {
+		sum += len(r.Previous.GetValue())
+		if sum > command.MaxTxnReturned {
+			r.Previous.OmitValue()
+		}
 	}
 	return sum
 }

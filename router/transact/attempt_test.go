@@ -304,3 +304,34 @@ func TestATransactionOfOneHashTravelsAsAtLevel3(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestABatchOmitsThePreviousValuesThatDoNotFit(t *testing.T) {
+	w := newWorld(t)
+	putOf := func(key string, size int) *kvpb.PutRequest {
+		return &kvpb.PutRequest{Key: []byte(key), Value: make([]byte, size), ReturnPrevious: true}
+	}
+	batch := &kvpb.BatchWriteRequest{Atomic: true}
+	for _, tag := range []string{w.a, w.b, w.c} {
+		for _, suffix := range "12345" {
+			key := "{" + tag + "}" + string(suffix)
+			w.shardOf(key).Do(&kvpb.Request{Call: &kvpb.Request_Put{Put: putOf(key, 1<<20)}})
+			batch.Writes = append(batch.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: putOf(key, 0)}})
+		}
+	}
+	r := w.beginCall(transact.Call{Request: &kvpb.Request{Session: w.newSession(), Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}}).run()
+	got := r.result.Response.GetBatchWrite()
+	if !got.GetApplied() {
+		t.Fatalf("the batch is not applied: %v", r.result.Response.GetError())
+	}
+	returned := 0
+	for i, a := range got.Answers {
+		previous := a.GetPut().Previous
+		returned += len(previous.Value)
+		if previous.ValueOmitted == (len(previous.Value) == 1<<20) {
+			t.Errorf("write %d returns %d bytes; omitted: %v", i, len(previous.Value), previous.ValueOmitted)
+		}
+	}
+	if returned != 8<<20 {
+		t.Errorf("%d bytes are returned", returned)
+	}
+}
