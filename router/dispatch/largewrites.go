@@ -38,6 +38,9 @@ func (f *flight) attemptInWindow() {
 // holdRoom leaves the window when the flight ends, or at a first backoff for an unavailable shard.
 // A write that waits for a busy store keeps its room, or that store would get further ones.
 func (f *flight) holdRoom(leave func()) {
+	if f.txn != nil {
+		f.txn.leaveWindow = leave
+	}
 	respond := f.respond
 	f.respond = func(r *kvpb.Response) {
 		leave()

@@ -19,9 +19,12 @@ type transaction struct {
 	flight  *flight
 	machine *transact.Txn
 	result  transact.Result
-	// heldBytes are the values that steps have returned. Admission is charged for them until the result.
+	// heldBytes are the values that the steps of the current phase have returned. Admission is charged
+	// for them.
 	heldBytes int
-	answered  bool
+	// leaveWindow frees the room of a large write; nil for others.
+	leaveWindow func()
+	answered    bool
 }
 
 // StartTxn is Start for a Txn or an atomic batch over any keys, with options. The request must be
@@ -81,12 +84,45 @@ func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	}
 }
 
+func (x *transaction) releaseValues() {
+	x.flight.dispatcher.admission.bytes.Release(x.heldBytes)
+	x.heldBytes = 0
+}
+
+// beginPause counts the transaction among the requests that wait, as its first backoff counts any
+// other flight. It reports false if the transaction has to give up. The run's lock is held.
+func (x *transaction) beginPause() bool {
+	f := x.flight
+	if f.backoffs > 0 {
+		return true
+	}
+	if d := f.dispatcher.admission.beginWait(f.ctx, x.machine.InDoubt()); d != nil {
+		x.machine.GiveUp(d)
+		return false
+	}
+	f.backoffs++
+	return true
+}
+
+// shareWindow lets a step free the room of a large write when it finds its shard unavailable, as
+// holdRoom does for a single flight.
+func (x *transaction) shareWindow(step *flight) {
+	if x.leaveWindow == nil {
+		return
+	}
+	step.releaseMemory = func() {
+		if step.lastErr != nil && step.lastErr.Reason != kvpb.Reason_REASON_BUSY {
+			x.leaveWindow()
+		}
+	}
+}
+
 // finish gives the client its result.
 func (x *transaction) finish(result *transact.Result) {
 	f := x.flight
 	x.result = *result
 	f.attempts = max(f.attempts, result.Attempts)
-	f.dispatcher.admission.bytes.Release(x.heldBytes)
+	x.releaseValues()
 	f.dispatcher.metrics.txns.record(result, f.write)
 	f.finish(result.Response)
 }

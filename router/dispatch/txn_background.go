@@ -118,7 +118,7 @@ func (d *Dispatcher) flushForgets() {
 	b.active.Add(int64(len(steps)))
 	b.mu.Unlock()
 	for _, s := range steps {
-		d.startStep(context.Background(), s, func(*flight, *kvpb.Response) { b.active.Add(-1) })
+		d.newStep(context.Background(), s, func(*flight, *kvpb.Response) { b.active.Add(-1) }).attempt()
 	}
 }
 

@@ -69,10 +69,22 @@ func (r *run) next() transact.Work {
 		r.txn.machine.Cancel()
 	}
 	work := r.machine.Next(time.Now(), r.dispatcher.cache.Table())
-	if work.Result != nil {
-		r.txn.answered = true
-	}
 	r.ended = work.Done
+	x := r.txn
+	if x == nil || x.answered {
+		return work
+	}
+	x.answered = work.Result != nil
+	if x.answered {
+		return work
+	}
+	if work.Dropped {
+		x.releaseValues()
+	}
+	if !work.WakeAt.IsZero() && !x.beginPause() {
+		work.WakeAt = time.Time{}
+		r.pending = true
+	}
 	return work
 }
 
@@ -83,7 +95,11 @@ func (r *run) do(work *transact.Work) {
 	}
 	// The steps come first, so that the client's next request follows the TxnFinish on its stream.
 	for _, s := range work.Steps {
-		d.startStep(r.ctx, s, r.endStep)
+		step := d.newStep(r.ctx, s, r.endStep)
+		if r.txn != nil {
+			r.txn.shareWindow(step)
+		}
+		step.attempt()
 	}
 	if work.Result != nil {
 		r.cleaningUp = !work.Done
@@ -141,9 +157,9 @@ func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	}
 }
 
-// startStep starts the flight of a step. It runs as the router, and never blocks. A step that
-// releases locks goes on when the client has gone.
-func (d *Dispatcher) startStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) {
+// newStep returns the flight of a step, which the caller must attempt. It runs as the router, and never
+// blocks. A step that releases locks goes on when the client has gone.
+func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
 	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
 	f.respond = func(r *kvpb.Response) { end(f, r) }
 	f.urgent = request.Resolves(s.Request)
@@ -157,7 +173,7 @@ func (d *Dispatcher) startStep(ctx context.Context, s *transact.Step, end func(*
 	if f.write && s.Request.Session.GetClient() == 0 {
 		f.routerWrite = d.session.Begin()
 	}
-	f.attempt()
+	return f
 }
 
 // handleBusy reports whether a BUSY ends the flight, as it does for a step that holds locks (X3).

@@ -31,7 +31,9 @@ type Work struct {
 	Forget *kvpb.TxnAttempt
 	// WakeAt is when a pause ends, or zero.
 	WakeAt time.Time
-	Done   bool
+	// Dropped says that the machine no longer holds the values of earlier responses, except in Result.
+	Dropped bool
+	Done    bool
 }
 
 // Step is one request to one shard. Its sender finds the leader, and retries as for any request:

@@ -109,11 +109,20 @@ func (c *Coordinator) Begin(call Call) *Txn {
 // Cancel prevents further phases, because the client has gone. Locks are still released.
 func (t *Txn) Cancel() { t.canceled = true }
 
+// InDoubt reports, during a pause, whether the transaction may have taken effect.
+func (t *Txn) InDoubt() bool { return t.phase != nil || t.doubt != nil }
+
+// GiveUp ends a pause with a refusal, which the following Next returns. Nothing may be in doubt.
+func (t *Txn) GiveUp(why *kvpb.ErrorDetail) { t.fail(why) }
+
 // Next implements Machine.
 func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 	t.now, t.table = now, table
 	for t.phase == nil || t.phase.advance(t) {
-		t.phase = nil
+		if t.phase != nil {
+			t.phase = nil
+			t.work.Dropped = true
+		}
 		if t.answered {
 			break
 		}
