@@ -117,3 +117,19 @@ func TestABatchWaitsForABusyShardUntilItsDeadline(t *testing.T) {
 	}
 	t.Fatal("none of 20 batches ended with the refusal")
 }
+
+func TestAReadOfOneMomentFailsAsAWhole(t *testing.T) {
+	f := start(t, newData())
+	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+		response := f.data.Do(r)
+		if txn := response.GetTxn(); txn != nil {
+			txn.Answers[1].Is = &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_BUSY, "no memory for the value")}
+		}
+		return response, true
+	})
+	for i, a := range open(t, client.Options{}, f).BatchGet(t.Context(), [][]byte{[]byte("{t}a"), []byte("{t}b")}, client.OneMoment()) {
+		if !errors.Is(a.Err, client.ErrTemporary) {
+			t.Errorf("key %d: %v", i, a.Err)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -125,6 +126,9 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 		gets[i] = GetOp(key, options...)
 	}
 	result, err := c.Txn(ctx, Txn{Then: gets})
+	for _, got := range result.Outcomes {
+		err = cmp.Or(err, got.Err)
+	}
 	answers := make([]Answer, len(keys))
 	for i := range answers {
 		if err != nil {
@@ -132,7 +136,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 			continue
 		}
 		got := result.Outcomes[i]
-		answers[i] = Answer{Record: got.Record, Found: got.Found, Err: got.Err}
+		answers[i] = Answer{Record: got.Record, Found: got.Found}
 	}
 	return answers
 }
