@@ -91,9 +91,9 @@ func (c *Claim) remaining() time.Duration {
 // it has seen.
 func (c *Claim) Fence() uint64 { return c.fence }
 
-// Held is a comparison for a transaction, whose keys must have the {tag} of the claim's key. It
-// holds only while the key is this claim's, so it needs no clock. It never holds for a claim of
-// [Register], which is not exclusive.
+// Held is a comparison for a transaction on any keys; those with the {tag} of the claim's key are
+// the cheapest. It holds only while the key is this claim's, so it needs no clock. It never holds
+// for a claim of [Register], which is not exclusive.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
 		return client.Compare(c.key, client.IfVersion(1)) // below the version of any record
