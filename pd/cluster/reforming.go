@@ -70,8 +70,8 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	f, why := v.formAt(sh, base, sealed, nil, now)
 	if f != nil {
 		f.Loss = powerLoss(sealed)
-		if f.Loss != "" && v.txnSyncOff && v.hasTransactions() {
-			f.Loss += halfTransactions + ", because txn.sync was off"
+		if f.Loss != "" {
+			f.Loss += v.unsyncedSteps()
 		}
 	}
 	return choice{f, why}

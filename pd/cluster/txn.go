@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -31,6 +32,21 @@ func (v *View) SetTxnSync(on bool) { v.txnSyncOff = !on }
 func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
+
+// unsyncedSteps continues the description of a power failure that can have left half of a
+// transaction, and is empty otherwise. With the log on disk, stores rely on that log and do not sync
+// their state for a step (X22). A shard needs a recovery then only if most of its logs are gone.
+func (v *View) unsyncedSteps() string {
+	switch {
+	case !v.hasTransactions():
+		return ""
+	case v.settings.GetDurability().GetRaftLog() == metapb.RaftLog_RAFT_LOG_DISK:
+		return halfTransactions + ", because the logs on disk were lost too"
+	case v.txnSyncOff:
+		return halfTransactions + ", because txn.sync was off"
+	}
+	return ""
+}
 
 // Transactions lists the shards that have open transactions or recent conflicts.
 func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {

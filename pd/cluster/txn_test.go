@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -88,6 +89,16 @@ func TestALossNamesHalfTransactionsOnlyIfTheyArePossible(t *testing.T) {
 		w.resolveOnce()
 		w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part"), l == level.Transactions)
 	}
+}
+
+func TestTheLossOfLogsOnDiskInAPowerFailureNamesHalfTransactions(t *testing.T) {
+	lost := told(2, 7, 5)
+	lost.Sealed.PowerLost = true
+	w := sealedWorld(t, told(1, 5, 5), lost, told(3, 6, 5))
+	w.settings.Durability = &metapb.Durability{RaftLog: metapb.RaftLog_RAFT_LOG_DISK}
+	w.SetLevel(level.Transactions)
+	w.resolveOnce()
+	w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part, because the logs on disk were lost too"), true)
 }
 
 func TestSplitsAreHarmlessOnceTheShardAndAllRoutersHaveTransactions(t *testing.T) {
