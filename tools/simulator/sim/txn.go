@@ -83,6 +83,9 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 	}
 	s.bank, s.early, s.largeValues, s.clients = true, false, false, 0
 	s.moves = s.moves && p.chaos
+	if s.disk && s.sync != store.SyncAlways { // steps rely on such a log, so a majority must keep it (X22)
+		s.quorumLoss = false
+	}
 	if !s.moves && w.odds(0.8) {
 		s.stores, s.replicas = 3, min(s.replicas, 3)
 	}
