@@ -112,8 +112,10 @@ func (o CutOptions) hold(ctx context.Context, from Source, token []byte) (releas
 		for {
 			select {
 			case <-due.C:
-				for range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
-					break // the backup's own scan meets any error too
+				for _, err := range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
+					if errors.Is(err, client.ErrCutLost) {
+						return // the backup's own scan will report it
+					}
 				}
 			case <-holding.Done():
 				return
