@@ -171,3 +171,34 @@ func checkOneMoment(t *testing.T, records map[string]client.Record, atLeast int6
 		}
 	}
 }
+
+// During an upgrade a backup says that it is of no moment, until routers and stores are all new.
+func TestTwoReleasesAndACut(t *testing.T) {
+	t.Run("backup", func(t *testing.T) {
+		oldBin := os.Getenv("MIRUVOR_BIN_BEFORE")
+		if oldBin == "" {
+			t.Skip("needs the binaries of a release: make two-releases")
+		}
+		c := planCluster(t, 1, 2, fewReplicas)
+		for _, p := range c.all() {
+			p.install(oldBin)
+		}
+		c.begin()
+		c.ctl("kv", "put", "key", "value")
+		for _, stage := range []struct {
+			old     *process
+			warning string
+		}{{c.router, "the router is too old"}, {c.stores[0], "store 1 is too old"}} {
+			got := miructl(t, "", c.router.addr, "backup", "create", filepath.Join(t.TempDir(), "b"))
+			if got.code != 0 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, stage.warning) {
+				t.Errorf("with the old %s: %+v", stage.old.spec.Name, got)
+			}
+			c.refuses(3, stage.warning, "backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
+			stage.old.stop()
+			stage.old.install(built(t, ""))
+			stage.old.start()
+			c.awaitHealthy()
+		}
+		c.ctl("backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
+	})
+}
