@@ -16,6 +16,9 @@ const (
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
 	MaxTxnKeys = 16384
+	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
+	// A Txn cannot exceed it.
+	MaxTxnRead uint64 = MaxBatch * MaxValue
 	// MaxForget bounds the decisions that one TxnForget deletes.
 	MaxForget = 4096
 	// MaxOthersBytes bounds Others.Results.

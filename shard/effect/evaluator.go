@@ -48,6 +48,8 @@ type Evaluator struct {
 	Store Store
 	// BytesWritten counts the bytes of the values written, even if they were rolled back.
 	BytesWritten int
+	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
+	bytesRead uint64
 	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.
 	firstOwnVersion uint64
 }
@@ -82,11 +84,14 @@ func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	var stored *keys.Record
 	var expired bool
-	if c.Reads() || !e.Store.AllowsBlindWrites() {
+	switch {
+	case c.Reads():
+		stored, expired, err = e.get(c.Key)
+	case !e.Store.AllowsBlindWrites(): // not counted, for it may differ between a part's prepare and finish
 		stored, expired, err = e.Store.Get(c.Key)
-		if err != nil {
-			return Outcome{}, err
-		}
+	}
+	if err != nil {
+		return Outcome{}, err
 	}
 	before := stored
 	if expired {
@@ -178,11 +183,20 @@ func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 
 // live returns the record of a key, nil if it is absent or has expired (R34).
 func (e *Evaluator) live(key []byte) (*keys.Record, error) {
-	r, expired, err := e.Store.Get(key)
+	r, expired, err := e.get(key)
 	if err != nil || expired {
 		return nil, err
 	}
 	return r, nil
+}
+
+// get is Store.Get, and counts the value.
+func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
+	r, expired, err = e.Store.Get(key)
+	if r != nil {
+		e.bytesRead += uint64(len(r.Value))
+	}
+	return r, expired, err
 }
 
 // reap removes a record that has expired, if it is still the one that the leader found in the

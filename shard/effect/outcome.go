@@ -128,7 +128,7 @@ const (
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
-	// TxnTooLarge: the Txn would write more than MaxOutput, or return more than MaxTxnReturned.
+	// TxnTooLarge: the Txn would exceed MaxOutput, MaxTxnReturned or MaxTxnRead.
 	TxnTooLarge
 	// Unsupported: the evaluator does not know the kind of the command, or of one of its conditions.
 	Unsupported

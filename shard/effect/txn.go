@@ -60,7 +60,7 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 // them back.
 func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, error) {
 	results := make([]Outcome, len(ops))
-	writtenBefore, returned := e.BytesWritten, 0
+	writtenBefore, readBefore, returned := e.BytesWritten, e.bytesRead, 0
 	for i := range ops {
 		var err error
 		results[i], err = e.one(&ops[i])
@@ -68,7 +68,7 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, erro
 		switch {
 		case err != nil:
 			return Outcome{}, err
-		case returned > command.MaxTxnReturned, e.BytesWritten-writtenBefore > command.MaxOutput:
+		case returned > command.MaxTxnReturned, e.BytesWritten-writtenBefore > command.MaxOutput, e.bytesRead-readBefore > command.MaxTxnRead:
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil

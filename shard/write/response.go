@@ -126,8 +126,8 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values that the batch makes would exceed %d bytes", command.MaxOutput)
 	case effect.TxnTooLarge:
 		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
-			"the transaction would return more than %d MiB of values or write more than %d MiB; nothing was written: split it",
-			command.MaxTxnReturned>>20, command.MaxOutput>>20)
+			"the transaction would return more than %d MiB of values, write more than %d MiB or read more than %d GiB; nothing was written: split it",
+			command.MaxTxnReturned>>20, command.MaxOutput>>20, command.MaxTxnRead>>30)
 	case effect.EntryBudgetExceeded:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "concurrent writes produced %d MiB of values: retry", command.MaxOutput>>20)
 	case effect.AboveLevel:

@@ -82,10 +82,7 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	r := &kvpb.Response{}
 	switch c.Kind {
 	case command.TxnPrepare:
-		r.Answer = &kvpb.Response_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareResponse{
-			Held: !out.Else, FailedHash: uint32(out.FailedHash),
-			ThenBranch: branchMessage(out.Step.Then), ElseBranch: branchMessage(out.Step.Otherwise),
-		}}
+		r.Answer = &kvpb.Response_TxnPrepare{TxnPrepare: prepareMessage(out)}
 	case command.TxnDecide:
 		r.Answer = &kvpb.Response_TxnDecide{TxnDecide: decisionMessage(out)}
 	case command.TxnAbort:
@@ -96,6 +93,24 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 		r.Answer = &kvpb.Response_TxnForget{TxnForget: &kvpb.TxnForgetResponse{}}
 	}
 	return r
+}
+
+// maxPreparedBytes bounds the results of both branches of a part, so that they fit a message.
+const maxPreparedBytes = 15 << 20
+
+// prepareMessage reports a branch as too large if its results do not fit. The home then refuses the
+// transaction if it takes that branch. The first has priority, because this part's comparisons held.
+func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
+	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
+	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
+	return &kvpb.TxnPrepareResponse{Held: !out.Else, FailedHash: uint32(out.FailedHash), ThenBranch: then, ElseBranch: otherwise}
+}
+
+func limitBranch(b *kvpb.TxnBranch, maxBytes int) *kvpb.TxnBranch {
+	if b.SizeVT() > maxBytes {
+		return &kvpb.TxnBranch{TooLarge: true}
+	}
+	return b
 }
 
 func branchMessage(b *effect.Branch) *kvpb.TxnBranch {
