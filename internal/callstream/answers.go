@@ -83,7 +83,23 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 // Respond queues a response, which carries its call's ID, and never blocks. callBytes is the size
 // that the call had when it was started.
 func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
-	a.push(answer{response, 1, response.SizeVT()}, callBytes)
+	x := answer{response, 1, response.SizeVT()}
+	if x.bytes > maxCallBytes {
+		x = a.replaceOversized(x)
+	}
+	a.push(x, callBytes)
+}
+
+// replaceOversized returns an error for an answer that no message can carry. Sending that answer
+// would break the stream for all its calls.
+func (a *Answers) replaceOversized(x answer) answer {
+	a.server.Budget.Release(a.cost([]answer{x}))
+	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		"the response has more than %d MiB, the message size limit; the request may have taken effect: ask for less at once", MaxMessageBytes>>20)
+	d.Kind = kvpb.Kind_KIND_UNKNOWN
+	response := kvpb.ErrorResponse(d)
+	response.Id = x.response.Id
+	return answer{response, x.slots, response.SizeVT()}
 }
 
 // Notify queues a response with ID 0, which answers no call. It never blocks, and reports false
