@@ -151,7 +151,12 @@ func stepDone(p *fsm.Proposal) {
 		h.txns.conflicts.Add(1)
 		s.metrics.txns.conflicts.Inc()
 	}
-	s.txnSyncer.respond(r, responseOf(r, &p.Command, &p.Outcome))
+	response := responseOf(r, &p.Command, &p.Outcome)
+	if p.Outcome.Refusal != 0 { // no later step relies on it, so it needs no sync
+		r.respond(response)
+		return
+	}
+	s.txnSyncer.respond(r, response)
 }
 
 // lockOf returns the lock that a command has met, or nil.

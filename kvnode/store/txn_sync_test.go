@@ -59,6 +59,15 @@ func TestOtherRequestsAndTheReleaseOfLocksDoNotWaitForTheSync(t *testing.T) {
 	}
 }
 
+// Its transaction holds locks in other shards until the response arrives.
+func TestARefusedStepDoesNotWaitForASync(t *testing.T) {
+	x := newTxnRig(t)
+	x.prepare(1, "k")
+	p := x.submit(prepareCall(x.attempt(2), puts("k")))
+	x.runUntilIdle()
+	x.wantRefusal(p, reasonBusy, "holds a key")
+}
+
 func TestStepsDoNotWaitIfTheSettingIsOffOrAllIsSynced(t *testing.T) {
 	unsynced := newTxnRig(t)
 	unsynced.SetTxnSync(false)
