@@ -1,8 +1,15 @@
 package kvnode
 
 import (
+	"context"
+	"net"
 	"testing"
+	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -35,5 +42,57 @@ func TestRoutersTakeTurnsAtTheListsOfEachWorker(t *testing.T) {
 	}
 	if fromWorker0 == 0 || fromWorker0 == seconds {
 		t.Errorf("all lists of a worker went to one router")
+	}
+}
+
+func TestAListReachesARouterOnItsIdleStream(t *testing.T) {
+	n := &Node{stopping: make(chan struct{}), drainer: newDrainer()}
+	notices := make(chan *kvpb.Response, 1)
+	stream := openStream(t, n, func(notice *kvpb.Response) { notices <- notice })
+	awaitStreams(t, &n.announcer, 1)
+
+	list := &kvpb.OpenTxnsResponse{Txns: []*kvpb.OpenTxn{{Shard: 7}}}
+	n.announcer.announce(&kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}})
+	if got := (<-notices).GetOpenTxns().GetTxns(); len(got) != 1 || got[0].Shard != 7 {
+		t.Errorf("the router got %v", got)
+	}
+	stream.Close()
+	awaitStreams(t, &n.announcer, 0)
+}
+
+// openStream serves a node on loopback, and connects to it as a router does.
+func openStream(t *testing.T, n *Node, notice func(*kvpb.Response)) *callstream.Stream {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer(callstream.ServerOptions()...)
+	kvpb.RegisterShardsServer(server, &shardsServer{node: n})
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(server.Stop)
+	conn, err := grpc.NewClient(listener.Addr().String(), callstream.DialOptions(insecure.NewCredentials())...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	open := func(ctx context.Context) (callstream.Wire, error) { return kvpb.NewShardsClient(conn).Serve(ctx) }
+	stream, err := callstream.New(callstream.Config{Open: open, Notice: notice})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stream
+}
+
+func awaitStreams(t *testing.T, a *announcer, want int) {
+	t.Helper()
+	streams := func() int {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return len(a.streams)
+	}
+	for deadline := time.Now().Add(30 * time.Second); streams() != want; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("the announcer has %d streams, want %d", streams(), want)
+		}
 	}
 }

@@ -267,9 +267,7 @@ func TestAChildIsCopiedFromAParentThatHasNotEndedOnlyInAForcedRecovery(t *testin
 	x.stop(2)
 	x.start(3, engine.ProcessCrash())
 
-	child.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_SEALING, Attempt: 1}
-	seal := &pdpb.Order{Shard: child, Step: &pdpb.Order_Seal{Seal: &pdpb.Seal{Generation: 2, Attempt: 1}}}
-	x.instruct(seal, func(r *pdpb.ReplicaReport) bool { return r.GetSealed() != nil }, 3)
+	x.sealChild(child)
 	s := x.stores[3]
 	s.Execute(&pdpb.Order{Shard: proto.CloneOf(child), Step: &pdpb.Order_CopyParent{}})
 	x.eventually("the instruction is handled", func() (idle bool) {
@@ -280,12 +278,24 @@ func TestAChildIsCopiedFromAParentThatHasNotEndedOnlyInAForcedRecovery(t *testin
 		t.Fatalf("it has copied a parent that has not ended: %v", r)
 	}
 
+	x.forceFromParent(child, applied)
+	x.check(child)
+}
+
+// sealChild begins the recovery of a child on store 3, which has no state of it.
+func (x *splitter) sealChild(child *metapb.Shard) {
+	child.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_SEALING, Attempt: 1}
+	seal := &pdpb.Order{Shard: child, Step: &pdpb.Order_Seal{Seal: &pdpb.Seal{Generation: 2, Attempt: 1}}}
+	x.instruct(seal, func(r *pdpb.ReplicaReport) bool { return r.GetSealed() != nil }, 3)
+}
+
+// forceFromParent recovers a sealed child from the parent on store 3, which has applied an index.
+func (x *splitter) forceFromParent(child *metapb.Shard, applied uint64) {
 	child.Seal.Recovery = &metapb.Recovery{DeadStores: []uint64{1, 2}}
 	x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_CopyParent{}}, func(r *pdpb.ReplicaReport) bool { return r.Applied >= max(1, applied) }, 3)
-	r := x.replica(3, 3)
+	r := x.replica(3, child.Id)
 	child.Generation, child.Formation = 3, &metapb.Formation{
 		Generation: 3, Members: []*metapb.Peer{{Id: r.Peer, Store: 3}}, BaseIndex: r.Applied, BaseTerm: r.Sealed.AppliedTerm, Source: 3,
 	}
 	x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
-	x.check(child)
 }

@@ -216,6 +216,46 @@ func TestASplitDrainsItsShardAndPassesDecisionsOn(t *testing.T) {
 	}
 }
 
+// The parent ended without a part, but the last store that is left had not applied the finish. The
+// child has no lock that could outlive its decision, and lacks the part's write like any other.
+func TestAChildThatIsForcedFromItsParentGetsItsDecisionsAndNoPart(t *testing.T) {
+	x := newSplitter(t, patientLocks)
+	key := "k"
+	for partition.Of([]byte(key))>>31 != homeHash>>31 {
+		key += "k"
+	}
+	part := x.lock(key)
+	commit := attemptAt(2, uint64(time.Now().UnixMilli()))
+	decide := decideCall(commit, puts("home"))
+	commit.LimitMs += 20_000
+	x.ask(1, decide)
+	x.prepare()
+	x.eventually("store 3 has the part and the decision", func() (has bool) {
+		x.stores[3].update(1, func(l *lifecycle) {
+			counts := l.running.locks.Counts()
+			has = counts.Parts == 1 && counts.Commits == 1
+		})
+		return has
+	})
+	engine := x.stop(3)
+	x.ask(1, finishCall(part, true))
+	x.copy(1, 2)
+	child := x.end(1, 2)[homeHash>>31]
+	x.stop(1)
+	x.stop(2)
+	x.start(3, engine.ProcessCrash())
+	x.sealChild(child)
+	x.forceFromParent(child, 1)
+
+	x.check(child)
+	if got := x.callChild(3, child, getCall(key)); string(got.GetGet().GetValue()) != "old" {
+		t.Errorf("the part's key: %v", got)
+	}
+	if got := x.callChild(3, child, openTxnsCall()).GetOpenTxns(); got.GetParts() != 0 || got.GetCommits() != 1 {
+		t.Errorf("the child has %v", got)
+	}
+}
+
 // Every part here commits, so a read that begins after a prepare must see its write. A missed release
 // would leave a request waiting for an hour.
 func TestConcurrentReadsAndWritesNeitherPassNorMissALock(t *testing.T) {
