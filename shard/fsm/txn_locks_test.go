@@ -126,7 +126,7 @@ func TestReadersSeeALockEarlyAndItsReleaseLate(t *testing.T) {
 	h.expect(0, prepareOf(1, plainPut("k")))
 	part := table.Part(attemptOf(1).ID)
 	expectLocked := func(when string, want bool) {
-		if table.Locked() != want || h.blocksRead("k") != want || part.Released() == want || (table.Releases() == 0) != want {
+		if table.Locked() != want || h.blocksRead("k") != want || part.Released() == want {
 			t.Errorf("%s, the key is not as locked as %v", when, want)
 		}
 	}

@@ -41,9 +41,12 @@ type txns struct {
 }
 
 // txnLimits bound the table of a shard (X3). They decide outcomes, so they belong to the feature level.
-type txnLimits struct{ parts, partBytes, decisions int }
+//
+// Decisions to abort do not count. They cannot be refused and lapse within seconds, and each
+// TxnDecide that they kept out would add another.
+type txnLimits struct{ parts, partBytes, commits int }
 
-var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, decisions: 65536}
+var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
 
 // Txns returns the table of open transactions, which stays the same for the life of the machine.
 func (m *Machine) Txns() *Txns { return m.txns.table }
@@ -107,7 +110,7 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	if known || c.Step.Limit <= m.state.Time {
 		return m.abortUnlessCommitted(c, decided), nil
 	}
-	if t := m.txns.table; len(t.commits)+len(t.aborts) >= m.txns.limits.decisions {
+	if len(m.txns.table.commits) >= m.txns.limits.commits {
 		return effect.Outcome{Refusal: effect.TxnsFull}, nil
 	}
 	if l := m.conflict(c); l != nil {

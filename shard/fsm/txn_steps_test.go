@@ -208,7 +208,7 @@ func (h *harness) txnRecordSizes() (sizes []int) {
 
 func TestAFullTableRefusesOnlyNewWork(t *testing.T) {
 	h := stepHarness(t)
-	h.machine.txns.limits = txnLimits{parts: 2, partBytes: 2000, decisions: 1}
+	h.machine.txns.limits = txnLimits{parts: 2, partBytes: 2000, commits: 1}
 	h.expect(effect.TxnsFull, prepareOf(1, putOf("a", 2000)))
 	h.expect(0, prepareOf(1, plainPut("a")))
 	h.expect(0, prepareOf(2, plainPut("b")))
@@ -221,6 +221,14 @@ func TestAFullTableRefusesOnlyNewWork(t *testing.T) {
 	h.expectDecision(true, decideOf(4, 2, plainPut("d")))
 	h.expectDecision(false, abortOf(6))
 	h.expectValue("e", "")
+}
+
+// A router follows a refused TxnDecide with a TxnAbort, so retries would keep the table full.
+func TestAbortsTakeNoRoomFromCommits(t *testing.T) {
+	h := stepHarness(t)
+	h.machine.txns.limits.commits = 1
+	h.do(abortOf(1), abortOf(2))
+	h.expectDecision(true, decideOf(3, 1, plainPut("k")))
 }
 
 func TestTheFirstOfDecideAndAbortCounts(t *testing.T) {
@@ -388,7 +396,7 @@ func describeStep(out effect.Outcome) string {
 func TestStepsDoNotDependOnBatchesOrRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steady, h := stepHarness(t), stepHarness(t)
-		steady.machine.txns.limits = txnLimits{parts: 2, partBytes: 1 << 20, decisions: 3}
+		steady.machine.txns.limits = txnLimits{parts: 2, partBytes: 1 << 20, commits: 2}
 		h.machine.txns.limits = steady.machine.txns.limits
 		for range 40 {
 			c := drawStep(t, h.now)

@@ -31,7 +31,6 @@ import (
 type Txns struct {
 	loaded      atomic.Bool
 	locked      atomic.Bool // parts is not empty
-	releases    atomic.Uint64
 	lastRemoval atomic.Uint64
 
 	mu        sync.RWMutex
@@ -82,7 +81,7 @@ func (p *Part) Released() bool { return p.released.Load() }
 // Keys is the number of keys that the part locks.
 func (p *Part) Keys() int { return len(p.locks) }
 
-// lockBytes is about the memory of one lock. It belongs to the feature level, like maxPartBytes.
+// lockBytes is about the memory of one lock. It belongs to the feature level, like txnLimits.
 const lockBytes = 128
 
 // Bytes is about the memory that the part holds.
@@ -122,9 +121,6 @@ func (t *Txns) Loaded() bool { return t.loaded.Load() }
 
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
-
-// Releases grows whenever a part is released.
-func (t *Txns) Releases() uint64 { return t.releases.Load() }
 
 // LastRemoval is a version since which no record has been removed. It is the stamp of a key that
 // has no record, if it is read after the record (X12).
@@ -176,9 +172,7 @@ func (t *Txns) Parts() []*Part {
 	return slices.Clone(t.parts)
 }
 
-// Commits returns the decisions to commit, oldest first.
-func (t *Txns) Commits() []*Decision { return t.commitsUntil(command.MaxTime) }
-
+// commitsUntil returns the decisions to commit that were made by a time, oldest first.
 func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
 	t.mu.RLock()
 	for _, d := range t.commits {
@@ -300,7 +294,6 @@ func (t *Txns) release(finished []*Part) {
 	}
 	t.parts = slices.DeleteFunc(t.parts, (*Part).Released)
 	t.locked.Store(len(t.parts) > 0)
-	t.releases.Add(uint64(len(finished)))
 }
 
 func (t *Txns) unlock(l *lock) {
