@@ -131,10 +131,12 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 			return err
 		}
 		stuck := time.Since(since) > c.options.Patience
-		if stuck && r.Cut != nil && bulk.Retryable(err) { // another cut does without a store that stays down
+		// During an upgrade, the routers that can scan a cut may all be restarting.
+		temporary := bulk.Retryable(err) || r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED)
+		if stuck && r.Cut != nil && temporary { // another cut does without a store that stays down
 			return fmt.Errorf("%w: %w", client.ErrCutLost, err)
 		}
-		if stuck || !bulk.Retryable(err) {
+		if stuck || !temporary {
 			return fmt.Errorf("behind key %q: %w", r.Start, err)
 		}
 		c.done.Retries.Add(1)

@@ -79,7 +79,7 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	}
 	cut, err := o.From.CreateCut(ctx)
 	if err != nil {
-		if o.Required || ctx.Err() != nil || isUnauthenticated(err) {
+		if o.Required || ctx.Err() != nil || hasReason(err, kvpb.Reason_REASON_UNAUTHENTICATED) {
 			return errors.Join(fmt.Errorf("make a cut: %w", err), ctx.Err())
 		}
 		o.warnOfScan(err)
@@ -93,9 +93,9 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	return c.scan(ctx, from, client.Range{Cut: cut.Token})
 }
 
-func isUnauthenticated(err error) bool {
+func hasReason(err error, reason kvpb.Reason) bool {
 	failed, ok := errors.AsType[*client.Error](err)
-	return ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED
+	return ok && failed.Reason == reason
 }
 
 // releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. Without it the cut expires.

@@ -84,6 +84,7 @@ func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
 		"a wrong password":             {cutSource{refusal: refusalFor(kvpb.Reason_REASON_UNAUTHENTICATED)}, false, 0, 0, nil},
 		"two lost cuts":                {cutSource{lose: 2, loss: gone}, true, 300, 3, []string{over, over}},
 		"a store that stays down":      {cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_NO_QUORUM)}, true, 200, 2, []string{over}},
+		"only old routers are left":    {cutSource{lose: 1, loss: old}, false, 200, 2, []string{over}},
 		"three lost cuts":              {cutSource{lose: 3, loss: gone}, false, 1000, 0, []string{over, over, scan}},
 		"three lost cuts, required":    {cutSource{lose: 3, loss: gone}, true, 0, 0, []string{over, over}},
 	} {
