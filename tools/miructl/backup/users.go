@@ -42,8 +42,10 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 			into.Roles = put(into.Roles, role)
 		}
 	}
+	holders := keptCertificates(into, saved, existing, caller)
 	for _, user := range saved.Users {
 		what := "user " + user.Name
+		taken := slices.IndexFunc(user.Certificates, func(name string) bool { return holders[name] != "" && holders[name] != user.Name })
 		if user.Anonymous {
 			what += " (for clients without credentials)"
 		}
@@ -52,6 +54,9 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 			m.leave(what, "you are this user, so it keeps its present secrets and rights")
 		case byCertificate && identifies(caller.Certificate, user):
 			m.leave(what, "your certificate would identify this user instead of yours")
+		case taken >= 0:
+			name := user.Certificates[taken]
+			m.leave(what, fmt.Sprintf("its certificate name %q belongs to the cluster's user %s", name, holders[name]))
 		case m.admit(what, access.Find(into.Users, user.Name) != nil):
 			into.Users = put(into.Users, user)
 		}
@@ -88,6 +93,21 @@ func (m *merge) admit(what string, exists bool) bool {
 	}
 	m.leave(what, "the cluster has its own; --existing overwrite replaces it")
 	return false
+}
+
+// keptCertificates maps certificate names to the cluster's users that the backup does not replace.
+// A cluster refuses a policy in which two users share one.
+func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) map[string]string {
+	holders := map[string]string{}
+	for _, user := range into.Users {
+		if existing == Overwrite && user.Name != caller.User && access.Find(saved.Users, user.Name) != nil {
+			continue
+		}
+		for _, name := range user.Certificates {
+			holders[name] = user.Name
+		}
+	}
+	return holders
 }
 
 func identifies(certificate *x509.Certificate, user *pdpb.User) bool {

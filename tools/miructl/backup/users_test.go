@@ -67,3 +67,23 @@ func TestAnOpenClusterStaysOpenAndIsReported(t *testing.T) {
 		t.Errorf("%v after %v, %v", cluster, changes, err)
 	}
 }
+
+// The cluster would refuse the whole policy, and only after the keys have been restored.
+func TestAUserWithTheCertificateOfAnotherIsLeftOut(t *testing.T) {
+	for existing, want := range map[Existing]string{Skip: "[root ann bob]", Overwrite: "[root cat ann bob]"} {
+		cluster := &pdpb.AccessPolicy{Users: []*pdpb.User{
+			{Name: "root", Certificates: []string{"laptop"}}, {Name: "ann", Certificates: []string{"shop"}},
+		}}
+		saved := &pdpb.AccessPolicy{Users: []*pdpb.User{
+			{Name: "ops", Certificates: []string{"laptop"}}, {Name: "cat", Certificates: []string{"shop"}}, {Name: "ann"}, {Name: "bob"},
+		}}
+		changes, err := MergeUsers(cluster, saved, existing, Caller{User: "root"})
+		var names []string
+		for _, user := range cluster.Users {
+			names = append(names, user.Name)
+		}
+		if err := errors.Join(err, access.Validate(cluster)); err != nil || fmt.Sprint(names) != want || !strings.Contains(changes[0].Note, "user root") {
+			t.Errorf("%s: the users are %v after %v: %v", existing, names, changes, err)
+		}
+	}
+}
