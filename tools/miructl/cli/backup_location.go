@@ -31,6 +31,9 @@ func addS3Flags(cmd *cobra.Command) *s3.Options {
 
 // locate returns the location that an argument names.
 func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
+	if name == "" {
+		return nil, misuse{errors.New("the location is empty: name a directory or s3://BUCKET/PREFIX; is a variable empty?")}
+	}
 	if s3.Names(name) {
 		o.Timeout = e.timeout
 		prefix, err := s3.Open(name, o)

@@ -60,6 +60,9 @@ func describeBackup(ctx context.Context, progress io.Writer, at backup.Location,
 	}
 	attached, err := m.Check(ctx, at)
 	v := viewBackup(at, m, attached)
+	if err != nil { // only the attachments tell these
+		v.Kind, v.Holds = "", nil
+	}
 	if err == nil && verify {
 		var p bulk.Progress
 		finish := draw(progress, m.Bytes, p.Bytes.Load)

@@ -53,6 +53,9 @@ func TestBackupsAreListedWithTheirErrors(t *testing.T) {
 	if got := run("backup", "ls", dir); got.code != 6 || !strings.Contains(got.out, "damaged") || !strings.Contains(got.err, "has 20 bytes") {
 		t.Errorf("cut off: %+v", got)
 	}
+	if got := run("backup", "ls", dir, "-o", "json"); strings.Contains(got.out, `"kind"`) || strings.Contains(got.out, `"holds"`) {
+		t.Errorf("the attachments were not read, but are described: %+v", got)
+	}
 	os.Remove(part)
 	for _, verb := range []string{"ls", "restore"} {
 		if got := run("backup", verb, dir); got.code != 6 || !strings.Contains(got.err, "missing") {
@@ -111,5 +114,11 @@ func TestOverwritingKeysIsConfirmedByTyping(t *testing.T) {
 		if got := cli.Run(t.Context(), args, strings.NewReader(c.typed), &out, &errOut); got != c.code {
 			t.Errorf("%s, typed %q: exit code %d, not %d: %s", c.options, c.typed, got, c.code, errOut.String())
 		}
+	}
+}
+
+func TestAnEmptyLocationIsRefused(t *testing.T) {
+	if got := run("backup", "ls", ""); got.code != 2 || !strings.Contains(got.err, "the location is empty") {
+		t.Errorf("%+v", got)
 	}
 }
