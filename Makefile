@@ -231,7 +231,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: sim soak mutants chaos chaos-mutants split-faults link-faults power-cuts disk-faults
+.PHONY: sim soak mutants chaos chaos-mutants bank split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -249,6 +249,13 @@ chaos: build ## Run a real cluster under ROUNDS (200) faults and check lineariza
 
 chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cluster.
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
+
+bank: ROUNDS = 30
+bank: build ## Run transfers between shards under ROUNDS (30) faults of each group, and check the sum; needs FUSE.
+	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
+	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
+	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
+	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults power-failure,power-cut,power-failure,torn-writes
 
 split-faults: ROUNDS = 30
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.

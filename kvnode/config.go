@@ -60,6 +60,8 @@ type Config struct {
 	// MaxClockSkew is how far the clock may differ from the median of the reachable nodes before
 	// this node stops leading: 500 ms.
 	MaxClockSkew time.Duration
+	// Now replaces the wall clock of the shards, for tests.
+	Now func() time.Time
 	// FeedRetain is how long changes are kept for watches: 10 min.
 	FeedRetain time.Duration
 	// Labels place the node, such as zone=a.

@@ -75,6 +75,8 @@ type Config struct {
 	// Leases says whether leaders serve reads under leases. All stores of a
 	// cluster must agree on TickEvery and on Raft's ElectionTicks then.
 	Leases bool
+	// Now, if set, replaces the wall clock in the default of Raft.Clock.
+	Now func() time.Time
 	// Boottime is a clock that runs during suspend: CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
 	// MaxClockSkew is how far a leader's clock may be from the median of the live stores: 500 ms.
@@ -176,8 +178,11 @@ func (c Config) withDefaults() Config {
 		c.Announce = func(*kvpb.Response) {}
 	}
 	if c.Raft.Clock == nil {
-		began := time.Now()
+		began, now := time.Now(), c.Now
 		c.Raft.Clock = func() uint64 { return uint64(time.Now().UnixMilli()) }
+		if now != nil {
+			c.Raft.Clock = func() uint64 { return uint64(now().UnixMilli()) }
+		}
 		c.Raft.Elapsed = func() uint64 { return uint64(time.Since(began).Milliseconds()) }
 	}
 	if c.Raft.Elapsed == nil {

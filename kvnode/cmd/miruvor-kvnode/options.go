@@ -66,6 +66,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond, "`bytes` per second for all outgoing snapshots, and for copying a shard that is split")
 	f.BoolVar(&c.NoQuiesce, "no-sleep", false, "do not quiesce idle shards; use the same value on all nodes")
 	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", defaults.MaxClockSkew, "stop leading if the clock differs from the median of the reachable nodes by more than this `time`")
+	o.clockFlags(f)
 	f.DurationVar(&c.FeedRetain, "feed-retain", defaults.FeedRetain, "`time` for which shards keep their changes for watches, at most 64 MiB each; use the same value on all nodes")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")
 	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS by 16 while reads wait for a slow disk")

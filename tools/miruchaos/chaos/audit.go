@@ -32,6 +32,9 @@ const (
 // audited adds those writes to a fault. The search follows at the end of each round.
 func audited(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+		if c.config.Bank { // its counters show lost writes
+			return do(ctx, c, r)
+		}
 		writing, stop := context.WithCancel(ctx)
 		var writers sync.WaitGroup
 		var acknowledged [auditWriters][]string

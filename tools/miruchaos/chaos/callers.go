@@ -55,7 +55,7 @@ func startCallers(ctx context.Context, c *cluster, names []string, round int, r 
 
 // open returns a client that stop closes.
 func (g *callerGroup) open(ctx context.Context, name string) (protocols.Client, error) {
-	d, err := protocols.Open(ctx, name, g.cluster.entry)
+	d, err := protocols.Open(ctx, name, g.cluster.router.entry)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (g *callerGroup) do(d history.Client, caller int, in history.Input) (histor
 // readAll reads every key of the round over every protocol, with retries.
 func (g *callerGroup) readAll(ctx context.Context, names []string) error {
 	for i, name := range names {
-		d, err := protocols.Open(ctx, name, g.cluster.entry)
+		d, err := protocols.Open(ctx, name, g.cluster.router.entry)
 		if err != nil {
 			return err
 		}

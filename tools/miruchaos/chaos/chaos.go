@@ -25,21 +25,18 @@ func Run(ctx context.Context, c Config) error {
 	}
 	defer cluster.stop()
 	r := rand.New(rand.NewPCG(c.Seed, 0))
+	if c.Bank {
+		return runBank(ctx, cluster, r)
+	}
 	sum := counts{}
 	for n := range c.Rounds {
-		next := r.IntN(len(c.Faults))
-		if c.InOrder {
-			next = n % len(c.Faults)
-		}
-		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: faultNamed(c.Faults[next]).do}
-		if c.Splits {
-			round.fault = besideSplits(round.fault)
-		}
+		next := c.nextFault(n, r)
+		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: next.do}
 		if err := round.run(ctx, r); err != nil {
 			if ctx.Err() == nil {
 				cluster.showLogs()
 			}
-			return fmt.Errorf("round %d, %s: %w", n+1, cmp.Or(round.said, c.Faults[next]), err)
+			return fmt.Errorf("round %d, %s: %w", n+1, cmp.Or(round.said, next.name), err)
 		}
 		fmt.Fprintf(c.Out, "round %d: %s; %v; recovered after %v\n", n+1, round.said, round.counts.all(), round.mended.Round(10*time.Millisecond))
 		sum.add(round.counts)
@@ -49,12 +46,8 @@ func Run(ctx context.Context, c Config) error {
 			return fmt.Errorf("no write by %s was acknowledged in %s, so the protocol was not tested", protocol, plural.Of(c.Rounds, "round"))
 		}
 	}
-	if c.Splits {
-		splits, err := cluster.countSplits(ctx)
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(c.Out, "%s ended\n", plural.Of(splits, "split"))
+	if err := cluster.reportSplits(ctx); err != nil {
+		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum)) {
 		fmt.Fprintf(c.Out, "by %s: %v\n", name, counts{name: sum[name]}.all())
@@ -62,6 +55,19 @@ func Run(ctx context.Context, c Config) error {
 	cluster.reportObservers()
 	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
 	return nil
+}
+
+// nextFault chooses the fault of round n, counted from 0.
+func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
+	i := r.IntN(len(c.Faults))
+	if c.InOrder {
+		i = n % len(c.Faults)
+	}
+	next := faultNamed(c.Faults[i])
+	if c.Splits {
+		next.do = besideSplits(next.do)
+	}
+	return next
 }
 
 // counts holds call outcomes by protocol.

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
@@ -20,10 +20,11 @@ type cluster struct {
 	dir    string // of all data and logs
 	pd     *process
 	stores []*process // in the order of their IDs, from 1
-	router *process
+	// router is the first of the routers. Only the bank has a second.
+	router  *process
+	routers []*process
 
-	entry protocols.Addrs // of the router
-	kv    *client.Client  // for the writes of faults
+	kv *client.Client // for the writes of faults
 
 	writtenOnce, ballast []string // acknowledged keys
 
@@ -43,7 +44,7 @@ const (
 func (c *cluster) stateful() []*process { return append([]*process{c.pd}, c.stores...) }
 
 // all lists the processes, whose order means nothing.
-func (c *cluster) all() []*process { return append([]*process{c.pd, c.router}, c.stores...) }
+func (c *cluster) all() []*process { return slices.Concat([]*process{c.pd}, c.routers, c.stores) }
 
 // placement connects to the placement driver.
 func (c *cluster) placement() (*pdclient.Client, error) {

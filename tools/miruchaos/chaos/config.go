@@ -20,6 +20,8 @@ type Config struct {
 	Faults         []string
 	InOrder        bool          // the faults take turns and are not drawn
 	Splits         bool          // shards split beside every fault
+	Bank bool // the workload is the bank
+	TxnSyncOff bool // the setting txn.sync is off
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
 	Protocols      []string      // that the callers use
@@ -47,6 +49,10 @@ func (c *Config) Validate() error {
 		return err
 	case c.has(ofPower) && c.Stores < 3 && !c.survivesAnyPowerCut():
 		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
+	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank:
+		return errors.New("--faults power-failure and skew break what the default workload checks: add --bank")
+	case c.has(ofLoss) && c.WALSync == "never" && c.RaftLog != "disk":
+		return errors.New("--faults power-failure would lose the bank's capital: use --wal-sync=interval or always")
 	case c.has(ofLinks) && c.Stores < replicas:
 		return errors.New("a broken link leaves no majority in this cluster: use at least 3 stores")
 	case c.Splits && c.Shards >= mostShards:
@@ -63,7 +69,14 @@ func (c *Config) has(class class) bool {
 	return slices.ContainsFunc(c.Faults, func(name string) bool { return faultNamed(name).class == class })
 }
 
-func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) }
+func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) || c.has(ofLoss) }
+
+func (c *Config) routers() int {
+	if c.Bank {
+		return 2
+	}
+	return 1
+}
 
 func (c *Config) survivesAnyPowerCut() bool { return c.RaftLog == "disk" || c.WALSync == "always" }
 

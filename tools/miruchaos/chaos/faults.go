@@ -26,6 +26,8 @@ const (
 	ofLinks                  // a firewall before each store, which hides the refused connections of a dead one
 	ofSpace                  // FUSE
 	ofPower                  // FUSE, and settings or stores enough to survive it
+	ofLoss                   // FUSE and the bank, because it may lose acknowledged writes
+	ofClocks                 // a special build of the store, and the bank, because the mutex relies on clocks
 )
 
 type namedFault struct {
@@ -56,10 +58,12 @@ var faults = []namedFault{
 	{"power-cut", ofPower, audited(powerCut)},
 	{"torn-writes", ofPower, audited(tornWrites)},
 	{"log-gap", ofPower, audited(logGap)},
+	{"power-failure", ofLoss, powerFailure},
+	{"skew", ofClocks, skew},
 }
 
-// AllFaults lists every fault. None may lose an acknowledged write.
-func AllFaults() []string { return faultsUpTo(ofPower) }
+// AllFaults lists every fault. Only power-failure may lose an acknowledged write.
+func AllFaults() []string { return faultsUpTo(ofClocks) }
 
 // DefaultFaults names those that are quick and work on any machine.
 func DefaultFaults() []string { return faultsUpTo(ofProcesses) }
@@ -153,20 +157,21 @@ func machine(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "deleted the log of " + victim.name, startLater(r, []*process{victim})
 }
 
-// router kills the router under load, and once or twice more as soon as it serves.
+// router kills a router under load, and once or twice more as soon as it serves.
 func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victim, _ := oneOf(r, c.routers)
 	times := 1 + r.IntN(3)
 	for range times {
-		if err := c.router.kill(); err != nil {
+		if err := victim.kill(); err != nil {
 			return "", err
 		}
 		sleepRandom(r, 0, 300)
-		if err := c.router.start(); err != nil {
+		if err := victim.start(); err != nil {
 			return "", err
 		}
 		sleepRandom(r, 200, 600)
 	}
-	return fmt.Sprintf("killed the router, %s", plural.Of(times, "time")), nil
+	return fmt.Sprintf("killed %s, %s", victim.name, plural.Of(times, "time")), nil
 }
 
 // transfer moves the leadership of one shard after another. Clients must not notice.

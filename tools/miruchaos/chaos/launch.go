@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
@@ -37,7 +38,7 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 
 // plan chooses the addresses, directories and flags of all processes.
 func (c *cluster) plan() error {
-	ports, err := listen.FreePorts(8 + 3*c.config.Stores)
+	ports, err := listen.FreePorts(4 + 4*c.config.routers() + 3*c.config.Stores)
 	if err != nil {
 		return err
 	}
@@ -57,6 +58,10 @@ func (c *cluster) plan() error {
 			p.firewallAddr = addr()
 			p.flags("--advertise-addr=" + p.firewallAddr)
 		}
+		if c.config.has(ofClocks) {
+			p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
+			p.flags("--clock-offset-file=" + p.clockFile())
+		}
 		p.logDir = p.home + "-memory"
 		if c.config.RaftLog == "disk" {
 			p.logDir = filepath.Join(p.home, "log", "raft")
@@ -65,9 +70,13 @@ func (c *cluster) plan() error {
 			fmt.Sprint("--log-retain-bytes=", 64<<20), fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
 		c.stores = append(c.stores, p)
 	}
-	c.entry = protocols.Addrs{GRPC: addr(), Redis: addr(), HTTP: addr()}
-	c.router = c.process("router", "miruvor-router", c.entry.GRPC, addr())
-	c.router.flags("--redis-addr="+c.entry.Redis, "--http-addr="+c.entry.HTTP, "--pd="+c.pd.addr)
+	for n := range c.config.routers() {
+		p := c.process(fmt.Sprint("router ", n+1), "miruvor-router", addr(), addr())
+		p.entry = protocols.Addrs{GRPC: p.addr, Redis: addr(), HTTP: addr()}
+		p.flags("--redis-addr="+p.entry.Redis, "--http-addr="+p.entry.HTTP, "--pd="+c.pd.addr)
+		c.routers = append(c.routers, p)
+	}
+	c.router = c.routers[0]
 	return nil
 }
 
@@ -76,7 +85,7 @@ func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 	cores := 1 + (runtime.GOMAXPROCS(0)-1)/(c.config.Stores+2)
 	return &process{
 		// The process has to create, and persist, more than one level of directories.
-		name: name, addr: addr, home: home, dataDir: filepath.Join(home, "lib", "data"),
+		name: name, addr: addr, metricsAddr: metricsAddr, home: home, dataDir: filepath.Join(home, "lib", "data"),
 		spec: proc.Spec{
 			Name: name, Path: filepath.Join(c.config.BinDir, binary), Log: home + ".log",
 			Args: []string{"--addr=" + addr, "--metrics-addr=" + metricsAddr, fmt.Sprint("--cores=", cores)},
@@ -106,16 +115,35 @@ func (c *cluster) launch(ctx context.Context) (err error) {
 	if err := c.startStores(ctx); err != nil {
 		return err
 	}
-	if err := c.router.start(); err != nil {
+	if err := startAll(c.routers); err != nil {
 		return err
 	}
 	if err := c.awaitRecovery(ctx); err != nil {
 		return errors.New(err.Error()) // not Found: nothing was promised yet
 	}
-	if c.kv, err = client.Open(ctx, c.entry.GRPC, client.Options{}); err != nil {
+	if err := c.configure(ctx); err != nil {
+		return err
+	}
+	if c.kv, err = client.Open(ctx, c.router.addr, client.Options{}); err != nil {
 		return err
 	}
 	return c.put(ctx, "ready", nil)
+}
+
+// configure changes the settings. Only faults may split shards.
+func (c *cluster) configure(ctx context.Context) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	return await(ctx, startTakes, func(ctx context.Context) error {
+		err := pd.Placement().SetConfig(ctx, "split.auto", "off")
+		if err == nil && c.config.TxnSyncOff {
+			_, err = pd.Placement().ChangeSetting(ctx, &pdpb.SetConfigRequest{Name: "txn.sync", Value: "off", Confirmed: true})
+		}
+		return err
+	})
 }
 
 // startStores starts one store after the other, so that store n gets the ID n.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"syscall"
 
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
@@ -27,6 +28,21 @@ func tornWrites(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	length := sleepRandom(r, 0, 600)
 	_, err = c.cutPower(r, victims, disk.LoseSome)
 	return fmt.Sprintf("%s, and again after %v", said, length), err
+}
+
+// powerFailure cuts the power of all machines. With the default settings this loses the latest
+// writes, but no part of a transaction.
+func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
+	loss := disk.LoseAll
+	if r.IntN(3) == 0 {
+		loss = disk.LoseSome
+	}
+	routers := c.routers[r.IntN(len(c.routers)+1):] // routers that survive know more than the stores
+	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil { // all at one moment
+		return "", err
+	}
+	said, err := c.cutPower(r, c.stateful(), loss)
+	return said + ", and killed " + plural.Of(len(routers), "router"), errors.Join(err, startAll(routers))
 }
 
 // expendable draws machines that may lose power together without a loss of

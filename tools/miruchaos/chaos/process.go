@@ -9,18 +9,22 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // process is a member of the cluster and the machine that it stands for.
 type process struct {
 	name  string
 	addr  string
+	metricsAddr string
 	spec  proc.Spec
 	child *proc.Child // nil until it is started
 
 	home    string     // the machine's disk
 	disk    *disk.Disk // mounted at home if a fault needs it
 	dataDir string
+
+	entry protocols.Addrs // of a router only
 
 	// Of a store only.
 	storeID      uint64

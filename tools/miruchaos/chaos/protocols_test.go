@@ -27,7 +27,7 @@ func openAll(t *testing.T) []protocols.Client {
 	t.Cleanup(c.stop)
 	var opened []protocols.Client
 	for _, name := range protocols.All() {
-		d, err := protocols.Open(context.Background(), name, c.entry)
+		d, err := protocols.Open(context.Background(), name, c.router.entry)
 		if err != nil {
 			t.Fatal(err)
 		}

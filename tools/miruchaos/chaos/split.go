@@ -126,18 +126,23 @@ func noSplitRuns(ctx context.Context, pd *pdclient.Client) error {
 	return nil
 }
 
-// countSplits returns how many splits have ended. None is an error, because nothing was tested.
-func (c *cluster) countSplits(ctx context.Context) (int, error) {
+// reportSplits says how many splits have ended beside the faults. None is an error, because
+// nothing was tested.
+func (c *cluster) reportSplits(ctx context.Context) error {
+	if !c.config.Splits {
+		return nil
+	}
 	var routes []*pdpb.Route
 	err := await(ctx, mendTakes, func(ctx context.Context) (err error) {
 		routes, err = c.routes(ctx)
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if len(routes) == c.config.Shards {
-		return 0, errors.New("no split has ended, so splits were not tested")
+		return errors.New("no split has ended, so splits were not tested")
 	}
-	return len(routes) - c.config.Shards, nil
+	fmt.Fprintf(c.config.Out, "%s ended\n", plural.Of(len(routes)-c.config.Shards, "split"))
+	return nil
 }

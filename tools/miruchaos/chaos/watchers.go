@@ -30,7 +30,7 @@ type watchCounts struct {
 func (o *observers) startWatchers(ctx context.Context, names []string, r *rand.Rand) error {
 	var first []*watcher
 	for _, name := range names {
-		d, err := protocols.Open(ctx, name, o.cluster.entry)
+		d, err := protocols.Open(ctx, name, o.cluster.router.entry)
 		if err != nil {
 			return err
 		}

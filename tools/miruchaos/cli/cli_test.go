@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -30,6 +31,8 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--faults=power-cut --stores=1", "a power cut may lose writes"},
 		{"--faults=log-gap --wal-sync=always", "needs unsynced commits"},
 		{"--faults=cut-store --stores=2", "use at least 3 stores"},
+		{"--faults=power-failure", "add --bank"},
+		{"--faults=skew", "add --bank"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {
@@ -107,10 +110,21 @@ func TestEndToEndHealthNamesBrokenLinksAndHungProcesses(t *testing.T) {
 	expectSuccess(t, code, said)
 }
 
+// The short form of make bank.
+func TestEndToEndTheBankKeepsItsSum(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	code, out, said := miruchaos(t.Context(), "--bin", bin, "--bank", "--shards=4", "--in-order", "--faults=router,split", "--rounds=2")
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
 func expectSuccess(t *testing.T, code int, said string) {
 	t.Helper()
 	switch {
-	case strings.Contains(said, "not linearizable") || strings.Contains(said, "lacks acknowledged keys"):
+	case regexp.MustCompile("not linearizable|lacks acknowledged keys|balances add up|transfers took effect").MatchString(said):
 		t.Errorf("safety violation: %s", said)
 	case code != 0:
 		t.Errorf("exit code %d: %s", code, said)

@@ -2,7 +2,6 @@ package protocols
 
 import (
 	"context"
-	"errors"
 
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/history"
@@ -27,10 +26,7 @@ func (d grpcClient) Close() error          { return d.kv.Close() }
 
 func (d grpcClient) Ask(ctx context.Context, in history.Input) (history.Output, error) {
 	out, err := d.ask(ctx, in)
-	if errors.Is(err, client.ErrRefused) {
-		err = refused{err}
-	}
-	return out, err
+	return out, markRefused(err)
 }
 
 func (d grpcClient) ask(ctx context.Context, in history.Input) (history.Output, error) {

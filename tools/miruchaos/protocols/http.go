@@ -97,15 +97,22 @@ func (d httpClient) request(ctx context.Context, in history.Input) (*http.Reques
 	if in.Call == history.Exchange || in.Call == history.Take {
 		ask.Set("return_previous", "true")
 	}
-	if deadline, ok := ctx.Deadline(); ok { // the router shall say what happened before we stop listening
-		ask.Set("timeout", fmt.Sprint((time.Until(deadline) * 9 / 10).Round(time.Millisecond)))
-	}
+	ask.Set("timeout", routerTimeout(ctx))
 	r, err := http.NewRequestWithContext(ctx, method, path+"?"+ask.Encode(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	guard(r.Header, in)
 	return r, nil
+}
+
+// routerTimeout lets the router say what happened before the caller stops listening.
+func routerTimeout(ctx context.Context) string {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return "10s"
+	}
+	return (time.Until(deadline) * 9 / 10).Round(time.Millisecond).String()
 }
 
 // guard writes the condition of a put.

@@ -52,10 +52,7 @@ func (d transactClient) Ask(ctx context.Context, in history.Input) (out history.
 		}
 		return err
 	})
-	if errors.Is(err, client.ErrRefused) {
-		err = refused{err}
-	}
-	return out, err
+	return out, markRefused(err)
 }
 
 type watchClient redisClient

@@ -51,7 +51,7 @@ func (m *mutant) binaries(bin, overlay string, files []string) error {
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router", "miruchaos"} {
+	for _, name := range []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router", "miructl", "miruchaos"} {
 		to := filepath.Join(bin, name)
 		if main := patchedMain(name, files); main != "" {
 			if err := m.build(overlay, to, main); err != nil {

@@ -1,0 +1,42 @@
+//go:build skewclock
+
+package main
+
+import (
+	"os"
+	"sync"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// clockFlags lets miruchaos shift the store's wall clock. Go reads the time past the C library,
+// and time namespaces leave the wall clock alone, so this cannot be done from outside.
+func (o *options) clockFlags(f *pflag.FlagSet) {
+	var c shiftedClock
+	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")
+	o.config.Now = c.now
+}
+
+// shiftedClock follows the file with a short delay.
+type shiftedClock struct {
+	file string
+
+	mu     sync.Mutex
+	read   time.Time
+	offset time.Duration
+}
+
+func (c *shiftedClock) now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	if now.Sub(c.read) > 20*time.Millisecond {
+		c.read = now
+		text, _ := os.ReadFile(c.file) // a file that is missing or being written changes nothing
+		if offset, err := time.ParseDuration(string(text)); err == nil {
+			c.offset = offset
+		}
+	}
+	return now.Add(c.offset)
+}

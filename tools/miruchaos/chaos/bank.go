@@ -1,0 +1,217 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/tools/internal/history"
+	"github.com/miruvor/miruvor/tools/internal/scrape"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// bank is the workload for transactions over shards.
+//
+// Its accounts have no tags and last through all rounds. They may go negative, and their sum
+// is always the capital. In each round, tellers move money by every interface of both routers
+// (bank_tellers.go), and backups are taken (bank_backups.go). Every read and every restored backup
+// must have that sum. After the repair, no key may stay locked.
+type bank struct {
+	cluster *cluster
+	// vault is a second cluster, without faults, into which the backups are restored.
+	vault *cluster
+
+	writes  counts
+	reads   map[string]int // by interface
+	backups int
+	// Of the rounds in which no router restarted.
+	routed routerCounts
+}
+
+// capital is not zero, so that a read or a backup that finds nothing has a wrong sum.
+const capital = 1_000_000
+
+// Few accounts make transactions conflict. MSET and DEL cannot add to a balance, so they overwrite
+// a group of accounts of their own.
+var (
+	transferAccounts = numbered("bank/account/", 12)
+	overwritten      = numbered("bank/overwritten/", 4)
+	allAccounts      = slices.Concat(transferAccounts, overwritten)
+)
+
+func numbered(prefix string, n int) (keys []string) {
+	for i := range n {
+		keys = append(keys, fmt.Sprint(prefix, i))
+	}
+	return keys
+}
+
+// runBank is Run with the bank as the workload.
+func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
+	// The start of the vault leaves time for the sync of this write.
+	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
+		return err
+	}
+	vault, err := start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out})
+	if err != nil {
+		return err
+	}
+	defer vault.stop()
+	b := &bank{cluster: c, vault: vault, writes: counts{}, reads: map[string]int{}}
+	for n := range c.config.Rounds {
+		c.round = n + 1
+		next := c.config.nextFault(n, r)
+		said, err := b.runRound(ctx, next, r)
+		if err != nil {
+			if ctx.Err() == nil {
+				c.showLogs()
+			}
+			return fmt.Errorf("round %d, %s: %w", c.round, cmp.Or(said, next.name), err)
+		}
+		fmt.Fprintf(c.config.Out, "round %d: %s\n", c.round, said)
+	}
+	return b.report(ctx)
+}
+
+func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (said string, _ error) {
+	c := b.cluster
+	before, err := c.countAtRouters(ctx)
+	if err != nil {
+		return "", err
+	}
+	tellers, err := startTellers(ctx, c, r)
+	if err != nil {
+		return "", err
+	}
+	defer tellers.stop()
+	backups := startBackups(ctx, c)
+	defer backups.stop()
+
+	sleepRandom(r, 300, 400)
+	said, err = fault.do(ctx, c, r)
+	began := time.Now()
+	if err == nil {
+		err = c.awaitRecovery(ctx)
+	}
+	if err == nil {
+		err = c.expect(ctx, "transactions do not resume", tellers.resumed())
+	}
+	mended := time.Since(began).Round(10 * time.Millisecond)
+	if err == nil {
+		err = c.expect(ctx, "no backup succeeds", backups.succeeded())
+	}
+	tellers.stop()
+	backups.stop()
+	if err := cmp.Or(tellers.violation(), err); err != nil {
+		return said, err
+	}
+	mayLose := fault.class == ofLoss && !c.config.survivesAnyPowerCut()
+	if err := cmp.Or(tellers.checkLedgers(ctx, mayLose), b.checkBackups(ctx, backups.dirs), c.expectNoLocks(ctx)); err != nil {
+		return said, err
+	}
+
+	writes := tellers.addTo(b.reads)
+	b.writes.add(writes)
+	said = fmt.Sprintf("%s; %v; %s; recovered after %v", said, writes.all(), plural.Of(len(backups.dirs), "backup"), mended)
+	after, err := c.countAtRouters(ctx)
+	if err == nil && slices.Equal(before.pids, after.pids) {
+		b.routed.transactions += after.transactions - before.transactions
+		b.routed.abortedByOthers += after.abortedByOthers - before.abortedByOthers
+		said += fmt.Sprintf("; others aborted %.0f of %.0f transactions", after.abortedByOthers-before.abortedByOthers, after.transactions-before.transactions)
+	}
+	return said, err
+}
+
+// checkBackups restores each backup into the vault, and adds up its accounts.
+func (b *bank) checkBackups(ctx context.Context, dirs []string) error {
+	for _, dir := range dirs {
+		balances, err := b.vault.restore(ctx, dir)
+		if err != nil {
+			return err
+		}
+		if err := verdict.CheckSum(capital, allAccounts, balances); err != nil {
+			return Found{"in a restored backup, " + err.Error()}
+		}
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+		b.backups++
+	}
+	return nil
+}
+
+// expectNoLocks waits until the routers have ended every transaction, also those that no request waits for.
+func (c *cluster) expectNoLocks(ctx context.Context) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	return c.expect(ctx, "a transaction does not end", func(ctx context.Context) error {
+		list, err := pd.Placement().ListTransactions(ctx)
+		for _, s := range list.GetShards() {
+			if s.Open > 0 || s.Decisions > 0 {
+				return fmt.Errorf("shard %d has %d open, the oldest for %d ms, and keeps %d decisions", s.Shard, s.Open, s.OldestAgeMs, s.Decisions)
+			}
+		}
+		return err
+	})
+}
+
+// routerCounts are counters of the routers, which begin at zero in a new process.
+type routerCounts struct {
+	pids []int
+	// abortedByOthers counts the transactions that a request or a store took for abandoned.
+	transactions, abortedByOthers float64
+}
+
+func (c *cluster) countAtRouters(ctx context.Context) (sum routerCounts, _ error) {
+	for _, p := range c.routers {
+		page, err := scrape.Read(ctx, p.metricsAddr)
+		if err != nil {
+			return sum, err
+		}
+		transactions, noTotal := page.Count("miruvor_router_transactions_total")
+		aborted, noResolved := page.Count("miruvor_router_transactions_resolved_total", "aborted")
+		if err := errors.Join(noTotal, noResolved); err != nil {
+			return sum, fmt.Errorf("%s: %w", p.name, err)
+		}
+		sum.pids = append(sum.pids, p.child.Pid())
+		sum.transactions += transactions
+		sum.abortedByOthers += aborted
+	}
+	return sum, nil
+}
+
+func (b *bank) report(ctx context.Context) error {
+	c := b.cluster
+	if err := c.reportSplits(ctx); err != nil {
+		return err
+	}
+	reads := 0
+	for _, name := range slices.Sorted(maps.Keys(b.writes)) {
+		fmt.Fprintf(c.config.Out, "by %s: %v, %s\n", name, counts{name: b.writes[name]}.all(), plural.Of(b.reads[name], "read"))
+		reads += b.reads[name]
+	}
+	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n", b.routed.abortedByOthers, b.routed.transactions)
+	fmt.Fprintf(c.config.Out, "%s: %v; the sum held in %s and %s\n",
+		plural.Of(c.config.Rounds, "round"), b.writes.all(), plural.Of(reads, "read"), plural.Of(b.backups, "restored backup"))
+	return nil
+}
+
+// addTo adds the round's reads to a sum, and returns its writes.
+func (g *tellerGroup) addTo(reads map[string]int) counts {
+	writes := counts{}
+	for _, t := range g.tellers {
+		reads[t.Name] += int(t.reads.Load())
+		writes.add(counts{t.Name: history.Counts(t.ledger)})
+	}
+	return writes
+}

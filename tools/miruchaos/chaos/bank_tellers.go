@@ -1,0 +1,194 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// tellerGroup runs the calls of one round of the bank: a teller for each interface of each router.
+type tellerGroup struct {
+	cluster *cluster
+	tellers []*teller
+	found   atomic.Pointer[Found] // the first violation
+
+	cancel  context.CancelFunc
+	calling sync.WaitGroup
+	closers []func()
+}
+
+// teller makes one call at a time.
+type teller struct {
+	protocols.Teller
+	router  string
+	counter string // the key that its transfers increment
+	// ledger belongs to the teller's goroutine until the group has stopped.
+	ledger verdict.Ledger
+	// The calls that have succeeded, and the latest failure.
+	reads, writes atomic.Int64
+	failure       atomic.Pointer[error]
+}
+
+func (t *teller) String() string { return t.Name + " by " + t.router }
+
+func startTellers(ctx context.Context, c *cluster, r *rand.Rand) (*tellerGroup, error) {
+	g := &tellerGroup{cluster: c}
+	ctx, g.cancel = context.WithCancel(ctx)
+	for _, router := range c.routers {
+		opened, closer, err := protocols.OpenTellers(ctx, c.config.Protocols, router.entry)
+		if err != nil {
+			g.stop()
+			return nil, err
+		}
+		g.closers = append(g.closers, closer)
+		for _, by := range opened {
+			t := &teller{Teller: by, router: router.name, counter: fmt.Sprintf("bank/counter/%d/%d", c.round, len(g.tellers))}
+			g.tellers = append(g.tellers, t)
+			source := rand.New(rand.NewPCG(r.Uint64(), 0))
+			g.calling.Go(func() { g.work(ctx, t, source) })
+		}
+	}
+	return g, nil
+}
+
+// stop waits for the calls in flight. It may be called again.
+func (g *tellerGroup) stop() {
+	g.cancel()
+	g.calling.Wait()
+	for _, closer := range g.closers {
+		closer()
+	}
+	g.closers = nil
+}
+
+// work calls until ctx ends. A quarter of the calls read all accounts.
+func (g *tellerGroup) work(ctx context.Context, t *teller, r *rand.Rand) {
+	for ctx.Err() == nil {
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		var err error
+		if r.IntN(4) == 0 {
+			err = t.read(call)
+		} else {
+			err = t.write(call, r)
+		}
+		cancel()
+		if errors.As(err, new(Found)) || errors.Is(err, protocols.ErrMalformed) {
+			g.found.CompareAndSwap(nil, &Found{fmt.Sprintf("in a call of %v, %v", t, err)})
+		}
+		if err != nil {
+			t.failure.Store(&err)
+			sleepRandom(r, 10, 10) // a router that is down refuses at once
+		}
+		sleepRandom(r, 0, 20) // so that some reads succeed without locks
+	}
+}
+
+func (t *teller) read(ctx context.Context) error {
+	balances, err := t.Read(ctx, allAccounts)
+	if err != nil {
+		return err
+	}
+	if err := verdict.CheckSum(capital, allAccounts, balances); err != nil {
+		return Found{err.Error()}
+	}
+	t.reads.Add(1)
+	return nil
+}
+
+func (t *teller) write(ctx context.Context, r *rand.Rand) (err error) {
+	if t.Transfer == nil {
+		err = t.Overwrite(ctx, overwritten, drawBalances(r))
+	} else {
+		two := r.Perm(len(transferAccounts))
+		err = t.Transfer(ctx, protocols.Transfer{
+			From: transferAccounts[two[0]], To: transferAccounts[two[1]], Counter: t.counter, Amount: drawAmount(r), Close: r.IntN(4) == 0,
+		})
+	}
+	t.ledger.Note(err)
+	if err == nil {
+		t.writes.Add(1)
+	}
+	return err
+}
+
+// drawAmount draws from so many amounts that two errors hardly ever cancel out.
+func drawAmount(r *rand.Rand) int64 { return 1 + r.Int64N(100_000) }
+
+// drawBalances returns balances that add up to zero, or none.
+func drawBalances(r *rand.Rand) []int64 {
+	if r.IntN(3) == 0 {
+		return nil
+	}
+	balances := make([]int64, len(overwritten))
+	for i := 1; i < len(balances); i++ {
+		balances[i] = drawAmount(r)
+		balances[0] -= balances[i]
+	}
+	return balances
+}
+
+func (g *tellerGroup) violation() error {
+	if found := g.found.Load(); found != nil {
+		return *found
+	}
+	return nil
+}
+
+// resumed returns a check that each teller has read and written since this call.
+func (g *tellerGroup) resumed() func(context.Context) error {
+	var reads, writes []int64
+	for _, t := range g.tellers {
+		reads = append(reads, t.reads.Load())
+		writes = append(writes, t.writes.Load())
+	}
+	return func(context.Context) error {
+		if err := g.violation(); err != nil {
+			return fatal{err}
+		}
+		for i, t := range g.tellers {
+			if t.reads.Load() > reads[i] && t.writes.Load() > writes[i] {
+				continue
+			}
+			if last := t.failure.Load(); last != nil {
+				return fmt.Errorf("%v has not both read and written; its last failure: %w", t, *last)
+			}
+			return fmt.Errorf("%v has not both read and written", t)
+		}
+		return nil
+	}
+}
+
+// checkLedgers compares each teller's counter with its outcomes, after stop.
+func (g *tellerGroup) checkLedgers(ctx context.Context, mayLose bool) error {
+	for _, t := range g.tellers {
+		if t.Transfer == nil {
+			continue
+		}
+		var counter int64
+		err := g.cluster.expect(ctx, t.counter+" cannot be read", func(ctx context.Context) (err error) {
+			counter, err = g.cluster.balance(ctx, t.counter)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := t.ledger.Check(counter, mayLose); err != nil {
+			return Found{fmt.Sprintf("of %v, %v", t, err)}
+		}
+	}
+	return nil
+}
+
+func (c *cluster) balance(ctx context.Context, key string) (int64, error) {
+	record, _, err := c.kv.Get(ctx, []byte(key))
+	if err != nil {
+		return 0, err
+	}
+	return protocols.Balance(string(record.Value))
+}

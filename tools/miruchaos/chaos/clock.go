@@ -1,0 +1,43 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"time"
+)
+
+// skewedStore is miruvor-kvnode with the build tag skewclock, which adds --clock-offset-file.
+const skewedStore = "miruvor-kvnode-skewclock"
+
+// skew sets the wall clocks of some stores forward or back, by less or more than a transaction's
+// time limit. If it hits all stores, it is the routers' clocks that look wrong. A leader reads its
+// wall clock only when it is elected, so leaders are transferred meanwhile.
+func skew(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victims := c.stores
+	if r.IntN(2) == 0 {
+		victim, _ := oneOf(r, c.stores)
+		victims = []*process{victim}
+	}
+	offsets := []time.Duration{400 * time.Millisecond, 2 * time.Second, 8 * time.Second, -400 * time.Millisecond, -8 * time.Second, -time.Minute}
+	offset := offsets[r.IntN(len(offsets))]
+	said := fmt.Sprintf("shifted the clock of %s by %v", names(victims), offset)
+	if err := setClocks(victims, offset); err != nil {
+		return said, err
+	}
+	_, err := transfer(ctx, c, r)
+	sleepRandom(r, 500, 1500)
+	return said, errors.Join(err, setClocks(victims, 0))
+}
+
+func setClocks(stores []*process, offset time.Duration) error {
+	var errs []error
+	for _, p := range stores {
+		errs = append(errs, os.WriteFile(p.clockFile(), []byte(offset.String()), 0o600))
+	}
+	return errors.Join(errs...)
+}
+
+func (p *process) clockFile() string { return p.home + "-clock" }

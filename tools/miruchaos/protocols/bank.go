@@ -1,0 +1,113 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+)
+
+// Transfer is one transaction of a bank. It moves an amount between two accounts and adds one to
+// a counter. Balances are decimal and may be negative, and an absent key counts as zero.
+type Transfer struct {
+	From, To, Counter string
+	Amount            int64
+	// Close asks to move the whole balance instead, and to delete From. Tellers that do not read
+	// the balance ignore it.
+	Close bool
+}
+
+// Teller makes the calls of a bank by one interface. A call whose error matches
+// history.ErrRefused had no effect.
+type Teller struct {
+	Name string
+	// Read returns the balances of one moment.
+	Read func(ctx context.Context, keys []string) ([]int64, error)
+	// A teller has one of these. Overwrite sets the balances of all keys, or deletes them all if
+	// there are none.
+	Transfer  func(context.Context, Transfer) error
+	Overwrite func(ctx context.Context, keys []string, balances []int64) error
+}
+
+// OpenTellers returns a teller for each interface of the named protocols, and a function that
+// closes their connections.
+func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Teller, closeAll func(), _ error) {
+	var closers []func() error
+	closeAll = func() {
+		for _, closer := range closers {
+			_ = closer() // the calls have reported every failure
+		}
+	}
+	for _, name := range names {
+		c, err := Open(ctx, name, at)
+		if err != nil {
+			closeAll()
+			return nil, nil, err
+		}
+		closers = append(closers, c.Close)
+		switch c := c.(type) {
+		case grpcClient:
+			unary, err := openUnary(at.GRPC)
+			if err != nil {
+				closeAll()
+				return nil, nil, err
+			}
+			closers = append(closers, unary.conn.Close)
+			tellers = append(tellers, c.txnTeller(), c.transactTeller(), unary.teller())
+		case redisClient:
+			tellers = append(tellers, c.watchTeller(), c.scriptTeller(), c.msetTeller())
+		case httpClient:
+			tellers = append(tellers, c.teller())
+		}
+	}
+	return tellers, closeAll, nil
+}
+
+// ErrMalformed marks a response that no correct cluster gives.
+var ErrMalformed = errors.New("the response is malformed")
+
+// errConflict means that the balances changed between a teller's read and its write.
+var errConflict = refused{errors.New("the balances have changed")}
+
+// amount is what a teller that has read the balance of From moves.
+func (t Transfer) amount(balance int64) int64 {
+	if t.Close {
+		return balance
+	}
+	return t.Amount
+}
+
+// Balance parses the value of an account or a counter. It is empty if the key is absent.
+func Balance(value string) (int64, error) {
+	if value == "" {
+		return 0, nil
+	}
+	n, err := strconv.ParseInt(value, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %q is no balance", ErrMalformed, value)
+	}
+	return n, nil
+}
+
+// balancesOf parses the answers to a read of keys.
+func balancesOf[T any](keys []string, answers []T, value func(T) string) ([]int64, error) {
+	if len(answers) != len(keys) {
+		return nil, fmt.Errorf("%w: %d answers for %d keys", ErrMalformed, len(answers), len(keys))
+	}
+	balances := make([]int64, len(keys))
+	for i, a := range answers {
+		var err error
+		if balances[i], err = Balance(value(a)); err != nil {
+			return nil, err
+		}
+	}
+	return balances, nil
+}
+
+// checkApplied checks the result of a transfer, none of whose writes can fail.
+func checkApplied(applied bool) error {
+	if !applied {
+		return fmt.Errorf("%w: a transfer was rolled back", ErrMalformed)
+	}
+	return nil
+}

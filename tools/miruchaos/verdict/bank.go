@@ -1,0 +1,51 @@
+package verdict
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/miruvor/miruvor/tools/internal/history"
+)
+
+// CheckSum checks one reading of all accounts of a bank. Each transaction adds to some what it
+// takes from others, so any sum but the capital shows a part of a transaction.
+func CheckSum(capital int64, accounts []string, balances []int64) error {
+	var sum int64
+	for _, b := range balances {
+		sum += b
+	}
+	if sum == capital {
+		return nil
+	}
+	var all []string
+	for i, account := range accounts {
+		all = append(all, fmt.Sprint(account, "=", balances[i]))
+	}
+	return fmt.Errorf("the balances add up to %d, not %d: %s", sum, capital, strings.Join(all, " "))
+}
+
+// Ledger counts the outcomes of one caller's transfers, each of which also adds one to that
+// caller's counter. It finds what the sum cannot: whole transfers that were lost, applied twice,
+// or applied although they were refused.
+type Ledger history.Counts
+
+// Note records the outcome of a transfer.
+func (l *Ledger) Note(err error) {
+	switch {
+	case err == nil:
+		l.Acknowledged++
+	case errors.Is(err, history.ErrRefused):
+		l.Refused++
+	default:
+		l.Unknown++
+	}
+}
+
+// Check compares the counter with the outcomes. With mayLose, acknowledged transfers may be missing.
+func (l *Ledger) Check(counter int64, mayLose bool) error {
+	if counter > int64(l.Acknowledged+l.Unknown) || counter < int64(l.Acknowledged) && !mayLose {
+		return fmt.Errorf("%d transfers took effect, but %d were acknowledged, %d unknown and %d refused", counter, l.Acknowledged, l.Unknown, l.Refused)
+	}
+	return nil
+}
