@@ -64,6 +64,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"scan":      {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
 		"watch":     {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
 		"recording": {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
+		"transactions": {[]string{"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--rounds=1", "--window=50ms"}, "MGET beside writes"},
 		"targets": {[]string{
 			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",
 			"--keys=1000", "--deletions=2000", "--few-keys=1000", "--many-keys=20000",

@@ -8,10 +8,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Miruvor starts a placement driver, three stores and a router with default
 // settings: the playground of the miructl in binDir, which takes further flags.
+// Only automatic splits are off, because the number of shards is part of a measurement.
 func Miruvor(ctx context.Context, binDir string, flags ...string) (*Cluster, error) {
 	c, err := start("miruvor", playgroundGrace)
 	if err != nil {
@@ -32,34 +35,57 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 	if _, err := c.run("playground", filepath.Join(binDir, "miructl"), args...); err != nil {
 		return err
 	}
-	return c.await(ctx, func(context.Context) error {
+	return c.await(ctx, func(ctx context.Context) error {
 		ready, err := ReadReady(file)
+		if err != nil {
+			return err
+		}
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
-		return err
+		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) { // a release without splits lacks the setting
+			return err
+		}
+		return nil
 	})
 }
 
-// AddRouter starts a second router for a cluster of Miruvor, and returns its Redis address.
-func (c *Cluster) AddRouter(ctx context.Context, binDir string) (string, error) {
+// Set changes a setting of a cluster of Miruvor, and accepts its risk.
+func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
 	if err != nil {
-		return "", err
+		return err
 	}
-	ports, err := listen.FreePorts(1)
+	pd, err := pdclient.Open(ready.PDs(), pdclient.Options{})
 	if err != nil {
-		return "", err
+		return err
 	}
-	addr := fmt.Sprintf("127.0.0.1:%d", ports[0])
-	err = c.started("router", "router-2", filepath.Join(binDir, "miruvor-router"),
-		"--pd="+ready.PD[0].Addr, "--redis-addr="+addr, "--addr=127.0.0.1:0", "--http-addr=off", "--metrics-addr=127.0.0.1:0")
+	defer pd.Close()
+	_, err = pd.Placement().ChangeSetting(ctx, &pdpb.SetConfigRequest{Name: name, Value: value, Confirmed: true})
+	return err
+}
+
+// Router holds the addresses of a router that was added.
+type Router struct{ Redis, Metrics string }
+
+// AddRouter starts another router for a cluster of Miruvor.
+func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {
+	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
 	if err != nil {
-		return "", err
+		return Router{}, err
 	}
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	ports, err := listen.FreePorts(2)
+	if err != nil {
+		return Router{}, err
+	}
+	r := Router{Redis: fmt.Sprint("127.0.0.1:", ports[0]), Metrics: fmt.Sprint("127.0.0.1:", ports[1])}
+	flags = append([]string{"--pd=" + ready.PD[0].Addr, "--redis-addr=" + r.Redis, "--addr=127.0.0.1:0", "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
+	if err := c.started("router", fmt.Sprint("router-", ports[0]), filepath.Join(binDir, "miruvor-router"), flags...); err != nil {
+		return Router{}, err
+	}
+	client := redis.NewClient(&redis.Options{Addr: r.Redis})
 	defer client.Close()
-	return addr, c.await(ctx, func(ctx context.Context) error {
-		if err := listening(addr); err != nil { // the client would log its failure
+	return r, c.await(ctx, func(ctx context.Context) error {
+		if err := listening(r.Redis); err != nil { // the client would log its failure
 			return err
 		}
 		return client.Ping(ctx).Err()

@@ -49,7 +49,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	if err != nil {
 		return nil, err
 	}
-	routers := append(ours.Endpoints("miruvor-redis"), second)
+	routers := append(ours.Endpoints("miruvor-redis"), second.Redis)
 	systems := []system{
 		{"Miruvor", ours, routers[:1], false},
 		{"Miruvor, 2 routers", ours, routers, false},

@@ -1,0 +1,40 @@
+package target
+
+import (
+	"context"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Change replaces the value of a key, if it is the old one.
+type Change struct{ Key, Old, New []byte }
+
+// Transactor is a [KV] with transactions.
+type Transactor interface {
+	KV
+	// Swap makes all changes or none, in one Txn with a comparison and a put for each.
+	Swap(ctx context.Context, changes ...Change) (swapped bool, err error)
+}
+
+func (s stream) Swap(ctx context.Context, changes ...Change) (bool, error) {
+	var txn client.Txn
+	for _, c := range changes {
+		txn.If = append(txn.If, client.Compare(c.Key, client.IfValue(c.Old)))
+		txn.Then = append(txn.Then, client.PutOp(c.Key, c.New))
+	}
+	result, err := s.client.Txn(ctx, txn)
+	return result.Succeeded && result.Applied, err
+}
+
+func (e etcd) Swap(ctx context.Context, changes ...Change) (bool, error) {
+	var comparisons []clientv3.Cmp
+	var puts []clientv3.Op
+	for _, c := range changes {
+		comparisons = append(comparisons, clientv3.Compare(clientv3.Value(string(c.Key)), "=", string(c.Old)))
+		puts = append(puts, clientv3.OpPut(string(c.Key), string(c.New)))
+	}
+	result, err := e.client.Txn(ctx).If(comparisons...).Then(puts...).Commit()
+	return err == nil && result.Succeeded, err
+}
