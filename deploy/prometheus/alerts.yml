@@ -76,6 +76,12 @@ groups:
         for: 10s
         annotations:
           summary: "transactions keep keys of {{ $value }} shards locked: miructl cluster health names the shard that decides them"
+      - alert: MiruvorTransactionConflicts
+        # The second condition spares a cluster with few transactions.
+        expr: sum(rate(miruvor_router_transaction_conflicts_total[5m])) / sum(rate(miruvor_router_transaction_attempts_total[5m])) > 0.5 and sum(rate(miruvor_router_transaction_conflicts_total[5m])) > 10
+        for: 10m
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the attempts of transactions meet a lock: miructl txn ls names the shards, and miructl top the keys"
       - alert: MiruvorSplitsNeedStores
         expr: max(miruvor_pd_split_notices{kind="split_needs_stores"}) > 0
         for: 1h

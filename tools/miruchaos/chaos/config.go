@@ -20,8 +20,8 @@ type Config struct {
 	Faults         []string
 	InOrder        bool          // the faults take turns and are not drawn
 	Splits         bool          // shards split beside every fault
-	Bank bool // the workload is the bank
-	TxnSyncOff bool // the setting txn.sync is off
+	Bank           bool          // the workload is the bank
+	TxnSyncOff     bool          // the setting txn.sync is off
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
 	Protocols      []string      // that the callers use

@@ -37,7 +37,7 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if r.IntN(3) == 0 {
 		loss = disk.LoseSome
 	}
-	routers := c.routers[r.IntN(len(c.routers)+1):] // routers that survive know more than the stores
+	routers := c.routers[r.IntN(len(c.routers)+1):]                                             // routers that survive know more than the stores
 	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil { // all at one moment
 		return "", err
 	}

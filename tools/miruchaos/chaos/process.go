@@ -14,11 +14,11 @@ import (
 
 // process is a member of the cluster and the machine that it stands for.
 type process struct {
-	name  string
-	addr  string
+	name        string
+	addr        string
 	metricsAddr string
-	spec  proc.Spec
-	child *proc.Child // nil until it is started
+	spec        proc.Spec
+	child       *proc.Child // nil until it is started
 
 	home    string     // the machine's disk
 	disk    *disk.Disk // mounted at home if a fault needs it

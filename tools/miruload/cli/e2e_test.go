@@ -58,12 +58,12 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		args []string
 		says string
 	}{
-		"sweep":     {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
-		"failover":  {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
-		"big":       {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
-		"scan":      {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
-		"watch":     {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
-		"recording": {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
+		"sweep":        {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
+		"failover":     {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
+		"big":          {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
+		"scan":         {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
+		"watch":        {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
+		"recording":    {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
 		"transactions": {[]string{"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--rounds=1", "--window=50ms"}, "MGET beside writes"},
 		"targets": {[]string{
 			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",
