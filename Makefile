@@ -256,7 +256,7 @@ bank: build ## Run transfers between shards under ROUNDS (30) faults of each gro
 	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
 	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
 	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
-	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults power-failure,power-cut,power-failure,torn-writes
+	bin/miruchaos --bank --rounds $(ROUNDS) --stores 5 --in-order --faults power-failure,power-cut,power-failure,torn-writes
 
 split-faults: ROUNDS = 30
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.
