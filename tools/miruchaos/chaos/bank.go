@@ -59,6 +59,9 @@ func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
 		return err
 	}
+	if err := c.padAccounts(ctx); err != nil {
+		return err
+	}
 	vault, err := start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out})
 	if err != nil {
 		return err

@@ -12,7 +12,24 @@ import (
 )
 
 // backupEvery leaves time for transactions: each backup pauses them.
-const backupEvery = 700 * time.Millisecond
+const backupEvery = 300 * time.Millisecond
+
+// A backup of so few accounts would get them all in the first page of each shard, at nearly one
+// moment even without a cut. Padding behind each account and a low rate spread them over time.
+const (
+	paddingBytes = 64 << 10
+	backupRate   = "--rate=2MiB"
+)
+
+func (c *cluster) padAccounts(ctx context.Context) error {
+	for _, account := range transferAccounts {
+		// The tag puts it into the account's shard.
+		if err := c.put(ctx, account+"/{"+account+"}", make([]byte, paddingBytes)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // backupGroup takes one backup of one moment after another, through the routers in turn. During a
 // fault they may fail.
@@ -33,7 +50,7 @@ func startBackups(ctx context.Context, c *cluster) *backupGroup {
 		defer close(g.done)
 		for n := 0; ctx.Err() == nil; n++ {
 			dir := filepath.Join(c.dir, fmt.Sprintf("backup-%d-%d", round, n))
-			g.note(dir, c.miructl(ctx, c.routers[n%len(c.routers)], "backup", "create", "--cut=require", dir))
+			g.note(dir, c.miructl(ctx, c.routers[n%len(c.routers)], "backup", "create", "--cut=require", backupRate, dir))
 			select {
 			case <-time.After(backupEvery):
 			case <-ctx.Done():
