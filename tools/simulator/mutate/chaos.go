@@ -63,7 +63,7 @@ func (m *mutant) binaries(bin, overlay string, files []string) error {
 		if err != nil {
 			return err
 		}
-		if err := os.Link(from, to); err != nil {
+		if err := os.Symlink(from, to); err != nil {
 			return err
 		}
 	}
