@@ -304,7 +304,7 @@ describe("the console", () => {
 
     await button(page, "Split").click();
     await planOf(page);
-    await page.getByRole("dialog").getByText("CROSS_SHARD").waitFor();
+    await page.getByRole("dialog").getByText("cannot be undone afterwards").waitFor();
     await inspect(page, "split");
     await confirm(page);
     await page.getByText("It has split into shard 9 and shard 10").waitFor();
