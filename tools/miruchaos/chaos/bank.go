@@ -202,6 +202,9 @@ func (b *bank) report(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(b.writes)) {
 		fmt.Fprintf(c.config.Out, "by %s: %v, %s\n", name, counts{name: b.writes[name]}.all(), plural.Of(b.reads[name], "read"))
 		reads += b.reads[name]
+		if b.writes[name].Acknowledged == 0 {
+			return fmt.Errorf("no write by %s was acknowledged, so the interface was not tested", name)
+		}
 	}
 	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n", b.routed.abortedByOthers, b.routed.transactions)
 	fmt.Fprintf(c.config.Out, "%s: %v; the sum held in %s and %s\n",

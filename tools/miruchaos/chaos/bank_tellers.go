@@ -30,7 +30,7 @@ type teller struct {
 	counter string // the key that its transfers increment
 	// ledger belongs to the teller's goroutine until the group has stopped.
 	ledger verdict.Ledger
-	// The calls that have succeeded, and the latest failure.
+	// The calls that were served, and the latest failure. A slow teller may lose every conflict.
 	reads, writes atomic.Int64
 	failure       atomic.Pointer[error]
 }
@@ -111,7 +111,7 @@ func (t *teller) write(ctx context.Context, r *rand.Rand) (err error) {
 		})
 	}
 	t.ledger.Note(err)
-	if err == nil {
+	if err == nil || errors.Is(err, protocols.ErrConflict) {
 		t.writes.Add(1)
 	}
 	return err

@@ -46,7 +46,10 @@ func (d redisClient) transferByMulti(ctx context.Context, t Transfer) error {
 		_, err = p.Exec(ctx)
 		return err
 	}, t.From, t.To)
-	if err != nil && (!sent || errors.Is(err, redis.TxFailedErr)) {
+	switch {
+	case errors.Is(err, redis.TxFailedErr):
+		return refused{ErrConflict}
+	case err != nil && !sent:
 		return refused{err}
 	}
 	return markNotDone(err)
