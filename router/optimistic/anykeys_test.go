@@ -362,3 +362,23 @@ func TestARefusedTxnLeavesNoKeyOverwritten(t *testing.T) {
 		}
 	})
 }
+
+func TestAContestedKeyFailsOnlyTheJobsThatUseIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.instead = func(r *kvpb.Request) *transact.Result {
+			if usesKey(r, "b") {
+				time.Sleep(c.config.RetryTime / 3) // on the fake clock
+				c.data.Put("b", "7")
+			}
+			return nil
+		}
+		if got := c.inOneRound("a", "a b", "c"); got != "[ok BUSY ok] a=1 b=7 c=1" {
+			t.Errorf("after conflicts: %s", got)
+		}
+		c.Accept(Claim{Hash: partition.Of([]byte("c")), ID: "other", For: 2 * c.config.RetryTime})
+		if got := c.inOneRound("a", "a c", "a"); got != "[ok BUSY ok] a=3 b=7 c=1" {
+			t.Errorf("behind a claim: %s", got)
+		}
+	})
+}

@@ -76,7 +76,7 @@ func HashOf(keys [][]byte) (partition.Hash, bool) {
 
 // enter precedes every use of a key.
 func (j *Job) enter(key []byte, hash partition.Hash) error {
-	if slices.Contains(j.hashes, hash) || j.entered[hash] != nil {
+	if j.usesHash(hash) {
 		return nil
 	}
 	if j.Enter != nil {
@@ -89,6 +89,11 @@ func (j *Job) enter(key []byte, hash partition.Hash) error {
 	}
 	j.entered[hash] = key
 	return nil
+}
+
+// usesHash reports whether a leading key or a key that a run has used has the hash.
+func (j *Job) usesHash(hash partition.Hash) bool {
+	return slices.Contains(j.hashes, hash) || j.entered[hash] != nil
 }
 
 // uses reports whether the job has declared or used a key of a shard.

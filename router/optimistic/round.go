@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
@@ -82,6 +83,7 @@ func (r *round) commit() error {
 		r.runner.Conflicts.Add(1)
 		// The first attempt with a claim can still lose to writes that were under way.
 		if conflicts > claimAfter+1 && time.Now().After(r.deadline) {
+			r.postponeAllBut(c.hash)
 			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
 		}
 		if conflicts >= claimAfter {
@@ -106,7 +108,8 @@ func (r *round) attempt(tx *Tx) error {
 		return nil
 	}
 	ready := time.Now()
-	if !r.awaitTurn(tx) {
+	if claimed, ok := r.awaitTurn(tx); !ok {
+		r.postponeAllBut(claimed)
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
@@ -143,6 +146,17 @@ func (r *round) failJobsOfShard(err error) (failed bool) {
 	}
 	r.jobs = others
 	return true
+}
+
+// postponeAllBut keeps the jobs that use a hash for which the round gives up, if there are any. No
+// attempt has had an effect, so the others go on in the next round (X20).
+func (r *round) postponeAllBut(hash partition.Hash) {
+	uses := func(j *Job) bool { return j.usesHash(hash) }
+	if !slices.ContainsFunc(r.jobs, uses) {
+		return
+	}
+	r.postponed = slices.Concat(slices.DeleteFunc(slices.Clone(r.jobs), uses), r.postponed)
+	r.jobs = slices.DeleteFunc(r.jobs, func(j *Job) bool { return !uses(j) })
 }
 
 // runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.

@@ -134,15 +134,16 @@ func (t *turn) end() {
 	}
 }
 
-// awaitTurn reports whether the round may write before its deadline. It holds no lock meanwhile.
-func (r *round) awaitTurn(tx *Tx) bool {
+// awaitTurn reports whether the round may write before its deadline, and otherwise which hash stayed
+// claimed. It holds no lock meanwhile.
+func (r *round) awaitTurn(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.Starving() {
-		return true
+		return 0, true
 	}
 	for _, e := range tx.entries {
 		if e.written() && !r.turn.await(e.hash, r.deadline) {
-			return false
+			return e.hash, false
 		}
 	}
-	return true
+	return 0, true
 }

@@ -167,8 +167,8 @@ func (s *slot) canShare(req *keyRequest) bool {
 		return false
 	case s.known != nil, s.wholeTag:
 		return false
-	case s.group != req.group && (req.group != nil || req.write):
-		return false // only a read may join a group, which is started as planned
+	case s.group != req.group:
+		return false // a group fails as a whole, and may return no versions
 	case s.level != req.level:
 		return false // a shard below the higher level would refuse both
 	case s.write && req.write && req.showsPrevious && s.hasPrevious:

@@ -2,6 +2,8 @@ package resp
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
@@ -16,6 +18,9 @@ import (
 // becomes a job. Its queue then holds its hashes, and further writes to those join the queue at once,
 // until it has drained.
 //
+// A job can fail where locks would not: plain writes can defeat each of its runs, and it needs memory
+// for the values that it reads. The transaction then tries locks again.
+//
 // It changes its way only after a refusal, which had no effect (X10).
 type contender struct {
 	conn    *conn
@@ -23,7 +28,15 @@ type contender struct {
 	request *kvpb.Request
 	options transact.Options
 	respond func(transact.Result)
+
+	queuedAt time.Time // when it first became a job
+	lastTry  bool      // it does not become one again
 }
+
+// maxContenderRuns is well above what a job needs against others that respect its claim (X18).
+const maxContenderRuns = 8
+
+var errDefeated = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
 
 // startTxn starts a request whose rights have been checked. A Redis reply shows no versions.
 func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
@@ -33,13 +46,19 @@ func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transa
 		t.runAsJob()
 		return
 	}
+	t.tryLocks()
+}
+
+// tryLocks gives the transaction to the coordinator, until a lock aborts it.
+func (t *contender) tryLocks() {
+	o := t.options
 	o.MaxAborts = 1
-	c.server.config.Store.StartTxn(c.ctx, r, o, func(result transact.Result) {
-		if optimistic.LockedOut(result) {
+	t.conn.server.config.Store.StartTxn(t.conn.ctx, t.request, o, func(result transact.Result) {
+		if optimistic.LockedOut(result) && !t.lastTry {
 			t.runAsJob()
 			return
 		}
-		respond(result)
+		t.respond(result)
 	})
 }
 
@@ -81,12 +100,20 @@ func (t *contender) keys() (all, read [][]byte) {
 
 func (t *contender) runAsJob() {
 	c := t.conn
-	c.server.stats.contended.Add(1)
+	if t.queuedAt.IsZero() {
+		t.queuedAt = time.Now()
+		c.server.stats.contended.Add(1)
+	}
 	keys, read := t.keys()
+	runs := 0
 	var response *kvpb.Response
 	c.server.runner.Submit(&optimistic.Job{
 		Context: c.ctx, User: t.user, Keys: keys, Overwrites: len(read) == 0, Abandoned: c.hungUp,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
+			runs++
+			if runs > maxContenderRuns && len(read) > 0 {
+				return errDefeated
+			}
 			if err := tx.Prefetch(read); err != nil {
 				return err
 			}
@@ -114,6 +141,9 @@ func (t *contender) fail(err error) {
 		t.respond(transact.Result{Response: refused(kvpb.Reason_REASON_FAULT, err.Error())})
 	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD, d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		go t.conn.server.config.Store.StartTxn(t.conn.ctx, t.request, t.options, t.respond)
+	case d.Reason == kvpb.Reason_REASON_BUSY && d.Kind == kvpb.Kind_KIND_REFUSED:
+		t.lastTry = !errors.Is(err, errDefeated) || time.Since(t.queuedAt) > t.conn.server.config.RetryTime
+		go t.tryLocks()
 	default:
 		t.respond(transact.Result{Response: kvpb.ErrorResponse(d)})
 	}

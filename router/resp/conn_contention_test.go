@@ -3,10 +3,12 @@ package resp_test
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
@@ -65,4 +67,51 @@ func TestATransactionThatIsTooLargeForAJobStaysAtomic(t *testing.T) {
 	if exchange(t, redistest.Dial(t, addr), "mset a "+value+" b "+value, "+OK"); s.Oversized() != 0 || m.data.Len() != 2 {
 		t.Errorf("%d commands ran per key, and there are %d keys", s.Oversized(), m.data.Len())
 	}
+}
+
+// dialLockedOnce connects to a store at which a lock aborts transactions until a job has read a key.
+func dialLockedOnce(t *testing.T, m *fakeStore, before func(*kvpb.Request) *kvpb.Response) *redistest.Conn {
+	m.locked.Store(true)
+	return dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+		if r.GetGet() != nil {
+			m.locked.Store(false)
+		}
+		return before(r)
+	}}, nil)
+}
+
+func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
+	for commands, want := range map[string]string{
+		"mget a b":                    "*2 5 $-1",
+		"del a b":                     ":1",
+		"multi; incr a; incr b; exec": "+OK +QUEUED +QUEUED *2 :6 :1",
+	} {
+		t.Run(commands, func(t *testing.T) {
+			m := newFakeStore()
+			var defeats atomic.Int64
+			c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
+				if len(txnOf(r).GetCompare()) > 0 {
+					defeats.Add(1)
+					m.data.Put("a", "5")
+				}
+				return nil
+			})
+			if exchange(t, c, commands, want); defeats.Load() > 10 {
+				t.Errorf("it ran %d times as a job", defeats.Load())
+			}
+		})
+	}
+}
+
+// A job reads the values that it deletes, and shares its commit with writes that a low disk refuses.
+func TestATransactionDoesNotFailForLackOfRoomForItsJob(t *testing.T) {
+	m := newFakeStore()
+	m.data.Put("a", "1")
+	c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
+		if r.GetGet() != nil {
+			return refuse(kvpb.Reason_REASON_BUSY, "")
+		}
+		return nil
+	})
+	exchange(t, c, "del a b", ":1")
 }

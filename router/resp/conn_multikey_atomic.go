@@ -33,7 +33,7 @@ func (c *conn) planMultiKey(cmd *command, q request) {
 	var group *keyGroup
 	switch {
 	case keys < 2, server.config.MultiKey == MultiKeyPerKey, server.runner.Confined():
-	case keys > optimistic.MaxKeys:
+	case keys > optimistic.MaxKeys, int64(q.bytes+keys*requestBytes) > server.budget.Max:
 		server.stats.oversized.Add(1)
 	default:
 		group = &keyGroup{conn: c}

@@ -131,3 +131,21 @@ func TestATransactionOverSeveralTagsIsOneRequest(t *testing.T) {
 	}
 	exchange(t, c, "watch a c; set c 1; multi; incr b; exec; watch a c; multi; incr b; exec", "+OK +OK +OK +QUEUED *-1 +OK +OK +QUEUED *1 :2001")
 }
+
+func TestACommandThatNeverFitsTheMemoryLimitRunsPerKey(t *testing.T) {
+	s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxHeldBytes = resp.MaxCommandBytes })
+	exchange(t, redistest.Dial(t, addr), "exists "+numbered(strings.Repeat("k", 300), optimistic.MaxKeys), ":0")
+	if s.Oversized() != 1 {
+		t.Errorf("%d commands count as too large", s.Oversized())
+	}
+}
+
+func TestAReadDoesNotFailWithTheOtherKeysOfAnEarlierCommand(t *testing.T) {
+	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		if txnOf(r) != nil {
+			return refuse(kvpb.Reason_REASON_NO_QUORUM, "")
+		}
+		return nil
+	}}, nil)
+	exchange(t, c, "mget a down; get a; exists a down; watch a", "-CLUSTERDOWN $-1 -CLUSTERDOWN +OK")
+}
