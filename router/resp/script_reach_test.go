@@ -4,29 +4,23 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // incrementArgs declares one key, and uses the one in its argument too.
 const incrementArgs = "if(ARGV[1])then--[[]]redis.call('incr',ARGV[1])end--[[]]return(redis.call('incr',KEYS[1]))"
 
-// dialSlowScripts connects to a store at which the reads of the key "slow" are overtaken by all
-// requests that are under way.
-func dialSlowScripts(t *testing.T) *redistest.Conn {
-	return dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
+	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
 		if string(r.GetGet().GetKey()) == "slow" {
-			time.Sleep(20 * time.Millisecond) // a slow shard
+			time.Sleep(20 * time.Millisecond) // lets concurrent requests overtake this one
 		}
 		return nil
 	}}, nil)
-}
-
-func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
-	c := dialSlowScripts(t)
 	for i := range 2 { // it has never run, and then it is known to leave
 		exchange(t, c, "set b 10; eval "+incrementArgs+" 1 slow b; get b", fmt.Sprintf("+OK :%d 11", i+1))
 	}
@@ -41,7 +35,16 @@ func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
 		call + "slow b; " + call + "c b":              "-TRYAGAIN :1",
 		call + "slow b; " + call + "slow b; set c 10": ":1 :2 +OK",
 	} {
-		c := dialSlowScripts(t)
+		var writes atomic.Int64
+		overtaken := make(chan struct{})
+		c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+			if string(r.GetGet().GetKey()) == "slow" {
+				<-overtaken
+			} else if r.GetGet() == nil && writes.Add(1) == 2 { // the first of the pipeline
+				close(overtaken)
+			}
+			return nil
+		}}, nil)
 		exchange(t, c, call+"a", ":1") // so far it keeps to its tag
 		exchange(t, c, pipeline, want)
 		exchange(t, c, "del slow", fmt.Sprint(":", 1-strings.Count(want, "TRYAGAIN")))
@@ -49,7 +52,7 @@ func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
 	}
 }
 
-// The store answers no commit of a call until all but the first call have sent theirs.
+// The store answers no commit of a call but the first, until all the others have sent theirs.
 func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
 	const calls = 10
 	var commits sync.WaitGroup
