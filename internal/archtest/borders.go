@@ -33,8 +33,8 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target"}, // the last measures etcd itself
-		why:      "only what the placement driver promises lies in etcd (and miruload measures etcd as a peer)",
+		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer"},
+		why:      "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{
 		imported: "github.com/minio/minio-go",

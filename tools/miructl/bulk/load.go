@@ -23,6 +23,16 @@ type Writer interface {
 	Put(ctx context.Context, key, value []byte, options ...client.WriteOption) (client.Write, error)
 }
 
+// Records is what Load and Verify ask of a file, such as a *kvtext.Reader.
+type Records interface {
+	// Next returns a record that the caller owns, or io.EOF.
+	Next() (kvtext.Record, error)
+	// Line is the position of the last record. It grows, from 1.
+	Line() int
+	// Bytes is how much was read.
+	Bytes() int64
+}
+
 // Options bound what is under way.
 type Options struct {
 	// Inflight is how many calls are under way at a time. Default 256.
@@ -32,6 +42,8 @@ type Options struct {
 	// Patience bounds all attempts at one record. Default 1 min. A cluster that
 	// lost its majority for longer ends the run with an error.
 	Patience time.Duration
+	// Unit is what errors call a position in the file. Default "line".
+	Unit string
 }
 
 func (o Options) withDefaults() Options {
@@ -43,6 +55,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Patience <= 0 {
 		o.Patience = time.Minute
+	}
+	if o.Unit == "" {
+		o.Unit = "line"
 	}
 	return o
 }
@@ -89,7 +104,7 @@ func (s *Stopped) Unwrap() error { return s.Err }
 //
 // Every error is a *Stopped. After a line fails, the lines before it are still
 // written. When ctx ends, no further write starts.
-func Load(ctx context.Context, to Writer, from *kvtext.Reader, o Options, done *Progress) error {
+func Load(ctx context.Context, to Writer, from Records, o Options, done *Progress) error {
 	l := &load{to: to, options: o.withDefaults(), done: done, room: semaphore.NewWeighted(waitingBytes)}
 	calls, cancel := withGrace(ctx)
 	defer cancel()
@@ -158,7 +173,7 @@ func (r numbered) expiry() []client.WriteOption {
 
 // dispatch hands the records to the lanes, all of one key to the same. The lanes
 // keep receiving after a failure, so a send always ends.
-func (l *load) dispatch(ctx context.Context, from *kvtext.Reader, lanes []chan numbered) {
+func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {
 		record, err := from.Next()
@@ -203,7 +218,7 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 		return w, err
 	}, retries(l.options)...)
 	if err != nil {
-		l.fail(r.line, unknown, fmt.Errorf("line %d, key %.80s: %w", r.line, kvtext.Escape(r.Key), err))
+		l.fail(r.line, unknown, fmt.Errorf("%s %d, key %.80s: %w", l.options.Unit, r.line, kvtext.Escape(r.Key), err))
 		return
 	}
 	l.done.Records.Add(1)

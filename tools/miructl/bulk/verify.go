@@ -46,7 +46,7 @@ const (
 
 // Verify reads the key of every record and returns the differences in file order. If a key is
 // repeated, its last line counts. Records that have expired are skipped, as in Load.
-func Verify(ctx context.Context, from Reader, file *kvtext.Reader, o Options, done *Progress) ([]Difference, error) {
+func Verify(ctx context.Context, from Reader, file Records, o Options, done *Progress) ([]Difference, error) {
 	o = o.withDefaults()
 	group, ctx := errgroup.WithContext(ctx)
 	// In file order; the capacity bounds the batches in flight.
@@ -85,7 +85,7 @@ type batch struct {
 }
 
 // cut makes batches of the file.
-func cut(ctx context.Context, file *kvtext.Reader, emit func(*batch) error) error {
+func cut(ctx context.Context, file Records, emit func(*batch) error) error {
 	b := &batch{isRead: make(chan struct{})}
 	for ctx.Err() == nil {
 		record, err := file.Next()
@@ -130,7 +130,7 @@ func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress
 	}, retries(o)...)
 	if err != nil {
 		r := b.records[open[0]]
-		return fmt.Errorf("line %d, key %s: %w", r.line, kvtext.Escape(r.Key), err)
+		return fmt.Errorf("%s %d, key %s: %w", o.Unit, r.line, kvtext.Escape(r.Key), err)
 	}
 	close(b.isRead)
 	return nil

@@ -26,6 +26,7 @@
 //	batches of `load`, `verify`; of a restore        tools/miructl/bulk; tools/miructl/backup/restore.go
 //	`backup create`; its locations and exit codes    backup.go; backup_location.go
 //	the settings and users in a backup               backup_settings.go, backup_users.go
+//	`import`; its sources; its output                import.go; import_source.go; import_view.go
 //	`auth export`, `import`; their file              auth_export.go; auth_file.go
 //	a setting's name or help; an issue's text        pd/placement/settings.go; see package pd
 package cli

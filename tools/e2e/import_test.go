@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"math"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+)
+
+func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
+	addr := redistest.Redis(t)
+	source := redis.NewClient(&redis.Options{Addr: addr})
+	defer source.Close()
+	for _, command := range [][]any{
+		{"mset", "a/1", "one", "b/1", "two"}, {"set", "a/2", "later", "pxat", int64(math.MaxInt64)}, {"hset", "cart", "f", "v"}, {"config", "set", "requirepass", "s3cret"},
+	} {
+		if err := source.Do(t.Context(), command...).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := console{startCluster(t, 1, 2), t.TempDir()}
+	os.WriteFile(c.dir+"/password", []byte("s3cret\n"), 0o600)
+	c.run("kv put b/1 mine")
+	for _, step := range []struct {
+		flags string
+		code  int
+		says  string
+		holds string // the values afterwards
+	}{
+		{"--accept-omissions", 6, "the cluster holds keys, such as b/1", "mine"},
+		{"--merge --omissions-file @list", 6, "key of type hash", "mine"},
+		{"--merge --omissions-file @list", 1, "must name a new file", "mine"},
+		{"--overwrite --accept-omissions --dry-run", 0, "read 3 keys (20 B), 1 with an expiry", "mine"},
+		{"--prefix a/", 0, "compared 2 keys: 0 differences", "one later mine"},
+		{"--merge --accept-omissions", 6, "kept 3 existing keys\ncompared 3 keys: 1 difference\nb/1 holds mine, in the source two", "one later mine"},
+		{"--overwrite --yes --accept-omissions -o json", 0, `"written": 3`, "one later two"},
+	} {
+		got := miructl(t, "", c.pd.addr, c.words("import redis "+addr+" --source-password-file @password "+step.flags)...)
+		if got.code != step.code || !strings.Contains(got.out+got.err, step.says) {
+			t.Fatalf("%s: %+v", step.flags, got)
+		}
+		var values []string
+		for line := range strings.Lines(miructl(t, "", c.pd.addr, "kv", "scan").out) {
+			values = append(values, strings.Fields(line)[1])
+		}
+		if holds := strings.Join(values, " "); holds != step.holds {
+			t.Fatalf("after %s the cluster holds %q", step.flags, holds)
+		}
+	}
+	c.expect("kv scan --format jsonl", 0, "unix-ms:4611686018427387904")
+	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "key of type hash\tcart\n" {
+		t.Errorf("the list of omissions is %q", list)
+	}
+}

@@ -1,0 +1,201 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
+	"github.com/miruvor/miruvor/tools/miructl/kvtext"
+)
+
+const importHelp = `
+
+Stop the source's writers first. The source is only read, into a temporary file in
+$TMPDIR. Then the keys are written, and the cluster is compared with what was read.
+
+Nothing is written if something cannot be carried, unless --accept-omissions is
+given, or if the cluster holds keys under --prefix, unless --merge is given.
+Use --merge also to resume an interrupted import.
+
+Exit code 6: there are omissions, the cluster is not empty, or keys differ.`
+
+func newImport(e *env) *cobra.Command {
+	return group("import", "Copy the keys of Redis or etcd into the cluster", newImportRedis(e), newImportEtcd(e))
+}
+
+// importRun is one run of an import, from any source.
+type importRun struct {
+	env *env
+	cmd *cobra.Command
+
+	prefix, listPath                      string
+	dryRun, accept, merge, overwrite, yes bool
+	show                                  int
+	options                               bulk.Options
+
+	view importView
+}
+
+func newImportRun(e *env, cmd *cobra.Command) *importRun {
+	r, flags := &importRun{env: e, cmd: cmd}, cmd.Flags()
+	flags.StringVar(&r.prefix, "prefix", "", "copy only the keys that begin with this `text`")
+	flags.BoolVar(&r.dryRun, "dry-run", false, "read and check everything, and write nothing")
+	flags.BoolVar(&r.accept, "accept-omissions", false, "import the rest if something cannot be carried")
+	flags.StringVar(&r.listPath, "omissions-file", "", "list all that cannot be carried in this new `file`")
+	flags.BoolVar(&r.merge, "merge", false, "allow a cluster that holds keys, and keep those that exist")
+	flags.BoolVar(&r.overwrite, "overwrite", false, "allow a cluster that holds keys, and replace those that exist")
+	flags.BoolVar(&r.yes, "yes", false, "do not ask before existing keys are overwritten")
+	flags.IntVar(&r.show, "show", 10, "differences to print")
+	flags.IntVar(&r.options.Inflight, "inflight", 256, "maximum concurrent requests to the cluster")
+	flags.DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one key")
+	cmd.MarkFlagsMutuallyExclusive("merge", "overwrite")
+	return r
+}
+
+func (r *importRun) run(source importer.Source) error {
+	defer source.Close()
+	if r.prefix == "" && r.cmd.Flags().Changed("prefix") {
+		return misuse{errors.New("--prefix is empty: give a value, or leave it out to copy all keys")}
+	}
+	if r.overwrite && !r.yes && !r.dryRun {
+		if err := confirm(r.cmd, "overwrite existing keys"); err != nil {
+			return err
+		}
+	}
+	r.options.Timeout = r.env.timeout
+	return r.env.withKV(r.cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+		target := importer.Target{Cluster: kv, Options: r.options, KeepExisting: r.merge}
+		if err := r.checkEmpty(ctx, target); err != nil {
+			return err
+		}
+		snapshot, err := r.read(ctx, source)
+		if err != nil {
+			return err
+		}
+		defer snapshot.Close()
+		r.view = importView{Summary: snapshot.Summary, DryRun: r.dryRun}
+		refused := len(snapshot.Omitted) > 0 && !r.accept
+		if !refused && !r.dryRun {
+			if err := r.copy(ctx, snapshot, target); err != nil {
+				r.view.showSource(r.cmd.ErrOrStderr())
+				return err
+			}
+			r.warnIfChanged(ctx, source)
+		}
+		return r.finish(refused)
+	})
+}
+
+func (r *importRun) checkEmpty(ctx context.Context, target importer.Target) error {
+	if r.merge || r.overwrite {
+		return nil
+	}
+	key, err := target.FirstKey(ctx, r.prefix)
+	if err != nil || key == nil {
+		return err
+	}
+	return negative{fmt.Errorf("nothing was imported: the cluster holds keys, such as %s; --merge keeps existing keys, --overwrite replaces them",
+		shorten(kvtext.Escape(key)))}
+}
+
+// read takes the snapshot. It leaves no incomplete list of omissions behind.
+func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot *importer.Snapshot, err error) {
+	list := io.Discard
+	if r.listPath != "" {
+		file, openErr := os.OpenFile(r.listPath, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if openErr != nil {
+			return nil, fmt.Errorf("--omissions-file must name a new file: %w", openErr)
+		}
+		defer func() {
+			file.Close()
+			if err != nil {
+				_ = os.Remove(r.listPath)
+			}
+		}()
+		list = file
+	}
+	var seen atomic.Int64
+	finish := r.begin("reading the source", -1, &seen)
+	snapshot, err = importer.Take(ctx, source, r.prefix, list, &seen)
+	finish()
+	if err != nil {
+		err = fmt.Errorf("nothing was imported: %w", err)
+	}
+	if errors.Is(err, importer.ErrUnreachable) {
+		err = unreachable{err}
+	}
+	return snapshot, err
+}
+
+// copy writes and compares.
+func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, target importer.Target) error {
+	var written, compared bulk.Progress
+	finish := r.begin("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys, &written.Records)
+	kept, err := target.Write(ctx, snapshot, &written)
+	finish()
+	r.view.Written, r.view.Kept, r.view.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
+	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
+		err = fmt.Errorf("stopped after %s: %w", plural.Of(r.view.Written, "key"), err)
+		if !r.overwrite {
+			err = fmt.Errorf("%w\nResume with --merge.", err)
+		}
+		return withUnknown(err, int64(stopped.Unknown))
+	}
+	finish = r.begin("comparing", snapshot.Keys, &compared.Records)
+	found, err := target.Compare(ctx, snapshot, &compared)
+	finish()
+	if errors.Is(err, bulk.ErrTooManyDifferences) {
+		err = negative{err}
+	}
+	if err != nil {
+		return fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.view.Written, "key"), err)
+	}
+	differences := viewDifferences(found, r.show)
+	r.view.Compared, r.view.Differences, r.view.Shown = compared.Records.Load(), differences.Differences, differences.Shown
+	r.view.Imported = true
+	return nil
+}
+
+// begin names a step, and shows its progress until finish is called.
+func (r *importRun) begin(step string, keys int64, done *atomic.Int64) (finish func()) {
+	r.cmd.PrintErrln(step)
+	if keys == 0 {
+		return func() {}
+	}
+	return draw(r.cmd.ErrOrStderr(), keys, done.Load, inKeys...)
+}
+
+func (r *importRun) warnIfChanged(ctx context.Context, source importer.Source) {
+	changed, err := source.Changed(ctx)
+	if err != nil {
+		warnf(r.cmd, "cannot tell whether the source has changed during the import: %v", err)
+	}
+	if changed {
+		warnf(r.cmd, "the source was written to during the import, and these changes may be missing: are its writers stopped?")
+	}
+	r.view.SourceChanged = changed
+}
+
+func (r *importRun) finish(refused bool) error {
+	if err := r.env.show(r.cmd, r.view, r.view.show); err != nil {
+		return err
+	}
+	switch {
+	case refused:
+		return negative{errors.New("nothing was imported, because not everything can be carried: " +
+			"--omissions-file FILE lists it all, and --accept-omissions imports the rest")}
+	case r.view.Differences > 0:
+		return negative{errors.New(plural.Of(r.view.Differences, "difference"))}
+	}
+	return nil
+}

@@ -1,0 +1,31 @@
+package cli_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
+	pd := twoShards().start(t)
+	for line, want := range map[string]string{
+		"redis":                              "name one source",
+		"etcd":                               "accepts 1 arg",
+		"redis ADDR --rdb dump.rdb":          "name one source",
+		"redis dump.rdb":                     "a file with --rdb",
+		"redis redis://ann:s3cret@ADDR":      "--source-password-file",
+		"redis ADDR,password=s3cret":         "--source-password-file",
+		"etcd ADDR,https://ann:s3cret@ADDR":  "--source-password-file",
+		"redis --rdb dump.rdb --source-tls":  "none of the others",
+		"redis ADDR --db -1":                 "--db is negative",
+		"redis ADDR --prefix=":               "--prefix is empty",
+		"redis ADDR --source-user ann":       "use --source-password-file",
+		"etcd ADDR --source-password-file f": "needs --source-user",
+		"etcd ADDR --merge --overwrite":      "none of the others",
+		"etcd ADDR --overwrite":              "not confirmed",
+	} {
+		got := pd.run(strings.Fields("import " + strings.ReplaceAll(line, "ADDR", pd.addr))...)
+		if got.code != 2 || !strings.Contains(got.err, want) || strings.Contains(got.out+got.err, "s3cret") {
+			t.Errorf("import %s: %+v", line, got)
+		}
+	}
+}

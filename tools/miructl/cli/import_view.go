@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
+)
+
+type importView struct {
+	importer.Summary
+
+	DryRun        bool             `json:"dry_run"`
+	Imported      bool             `json:"imported"`
+	Written       int64            `json:"written"`
+	Kept          int64            `json:"kept"`
+	ExpiredSince  int64            `json:"expired_since"`
+	Compared      int64            `json:"compared"`
+	Differences   int              `json:"differences"`
+	Shown         []differenceView `json:"shown,omitempty"`
+	SourceChanged bool             `json:"source_changed"`
+}
+
+func (v importView) show(out io.Writer) {
+	v.showSource(out)
+	if v.DryRun {
+		fmt.Fprintln(out, "dry run: nothing was written")
+	}
+	if !v.Imported {
+		return
+	}
+	fmt.Fprintf(out, "wrote %s", plural.Of(v.Written, "key"))
+	if v.Kept > 0 {
+		fmt.Fprintf(out, ", kept %s", plural.Of(v.Kept, "existing key"))
+	}
+	if v.ExpiredSince > 0 {
+		fmt.Fprintf(out, ", skipped %d that expired meanwhile", v.ExpiredSince)
+	}
+	fmt.Fprintf(out, "\ncompared %s: %s\n", plural.Of(v.Compared, "key"), plural.Of(v.Differences, "difference"))
+	for _, d := range v.Shown {
+		switch {
+		case !d.Found:
+			fmt.Fprintf(out, "%s is missing\n", d.Key)
+		case d.Has == d.Want:
+			fmt.Fprintf(out, "%s expires %s, in the source %s\n", d.Key, d.HasExpires, d.WantExpires)
+		default:
+			fmt.Fprintf(out, "%s holds %s, in the source %s\n", d.Key, shorten(d.Has), shorten(d.Want))
+		}
+	}
+	if more := v.Differences - len(v.Shown); more > 0 {
+		fmt.Fprintf(out, "and %d more\n", more)
+	}
+}
+
+func (v importView) showSource(out io.Writer) {
+	fmt.Fprintf(out, "read %s (%s), %d with an expiry", plural.Of(v.Keys, "key"), bytesText(uint64(v.Bytes)), v.Expiring)
+	if v.Revision > 0 {
+		fmt.Fprintf(out, ", at revision %d", v.Revision)
+	}
+	if v.Expired > 0 {
+		fmt.Fprintf(out, "; %d more had expired", v.Expired)
+	}
+	fmt.Fprintln(out)
+	if v.Revision > 0 && v.Expiring > 0 {
+		fmt.Fprintf(out, "! %s a lease: each expires after the lease's remaining time, and nothing renews it\n",
+			plural.Choose(v.Expiring, "key has", "keys have"))
+	}
+	if len(v.Omitted) > 0 {
+		grid(out, table.Row{"cannot be carried", "count", "examples"}, viewEach(v.Omitted, func(o importer.Omission) table.Row {
+			return table.Row{o.Kind, o.Count, strings.Join(o.Examples, ", ")}
+		}), "count")
+	}
+}

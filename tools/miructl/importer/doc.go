@@ -1,0 +1,14 @@
+// Package importer copies the keys of a Redis server, an RDB file or an etcd cluster into Miruvor.
+//
+// An import first reads the whole source into a Snapshot, which is a temporary file. So a damaged
+// source, and all that cannot be carried, is known before the first write, and a slow target does
+// not keep etcd's revision in use. Package bulk then writes the snapshot and compares it.
+//
+// A source is only read.
+//
+//	to change                                    edit
+//	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go
+//	how a source is reached                      source.go
+//	what is left out, and its list               snapshot.go, omissions.go
+//	existing keys, the comparison                target.go
+package importer

@@ -1,0 +1,147 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+const (
+	// A page grows while it stays below fetchBytes, because etcd counts all later keys for each one.
+	firstPageKeys, maxPageKeys = 16, 8192
+	// maxLeases bounds the leases whose end is remembered.
+	maxLeases = 1 << 20
+)
+
+// Etcd reads a running cluster at one revision.
+type Etcd struct {
+	connection Connection
+	client     *clientv3.Client
+	revision   int64
+	firstKey   string          // of the range, which the user may read
+	leaseEnds  map[int64]int64 // in ms since 1970, or 0 if the lease has ended
+}
+
+// NewEtcd returns a source. It connects when it is read.
+func NewEtcd(c Connection) *Etcd { return &Etcd{connection: c, leaseEnds: map[int64]int64{}} }
+
+// Close implements Source.
+func (e *Etcd) Close() {
+	if e.client != nil {
+		e.client.Close()
+	}
+}
+
+// Read implements Source. A key with a lease expires when the lease would without a renewal.
+func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
+	defer func() { err = e.explain(err) }()
+	c := e.connection
+	e.client, err = clientv3.New(clientv3.Config{
+		Context: ctx, Endpoints: c.Addrs, Username: c.User, Password: c.Password, TLS: c.TLS, DialTimeout: c.Timeout, Logger: zap.NewNop(),
+	})
+	if err != nil {
+		return err
+	}
+	e.firstKey = cmp.Or(prefix, "\x00")
+	start, end := e.firstKey, clientv3.GetPrefixRangeEnd(prefix)
+	for limit := int64(firstPageKeys); ; {
+		page, err := e.get(ctx, start, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(e.revision))
+		if err != nil {
+			return err
+		}
+		e.revision = cmp.Or(e.revision, page.Header.Revision)
+		to.Revision = e.revision
+		size := 0
+		for _, kv := range page.Kvs {
+			if err := e.add(ctx, kv, to); err != nil {
+				return err
+			}
+			size += len(kv.Key) + len(kv.Value)
+			start = string(kv.Key) + "\x00"
+		}
+		if !page.More {
+			return nil
+		}
+		if size < fetchBytes/2 {
+			limit = min(2*limit, maxPageKeys)
+		} else {
+			limit = max(limit/2, 1)
+		}
+	}
+}
+
+// Changed implements Source. It also sees changes outside the prefix.
+func (e *Etcd) Changed(ctx context.Context) (bool, error) {
+	now, err := e.get(ctx, e.firstKey, clientv3.WithCountOnly())
+	if err != nil {
+		return false, e.explain(err)
+	}
+	return now.Header.Revision != e.revision, nil
+}
+
+func (e *Etcd) get(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.connection.Timeout)
+	defer cancel()
+	return e.client.Get(ctx, key, options...)
+}
+
+func (e *Etcd) add(ctx context.Context, kv *mvccpb.KeyValue, to *Snapshot) error {
+	if kv.Lease == 0 {
+		return to.add(entry{Key: kv.Key, Value: kv.Value})
+	}
+	end, err := e.leaseEnd(ctx, kv.Lease)
+	if err != nil {
+		return err
+	}
+	if end == 0 {
+		to.Expired++
+		return nil
+	}
+	return to.add(entry{Key: kv.Key, Value: kv.Value, ExpiryMs: end})
+}
+
+// leaseEnd asks once for each lease, so that its keys expire together.
+func (e *Etcd) leaseEnd(ctx context.Context, id int64) (int64, error) {
+	if end, known := e.leaseEnds[id]; known {
+		return end, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, e.connection.Timeout)
+	defer cancel()
+	lease, err := e.client.TimeToLive(ctx, clientv3.LeaseID(id))
+	if err != nil {
+		return 0, err
+	}
+	var end int64
+	if lease.TTL >= 0 {
+		end = expiryAfter((lease.TTL + 1) * 1000) // etcd rounds down, and a lock must not end early
+	}
+	if len(e.leaseEnds) == maxLeases {
+		clear(e.leaseEnds)
+	}
+	e.leaseEnds[id] = end
+	return end, nil
+}
+
+func (e *Etcd) explain(err error) error {
+	var remedy string
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.DeadlineExceeded):
+		err = fmt.Errorf("%w (%w)", ErrUnreachable, err)
+	case errors.Is(err, rpctypes.ErrCompacted):
+		remedy = "; run the import again, with the writers stopped or automatic compaction off"
+	case errors.Is(err, rpctypes.ErrUserEmpty), errors.Is(err, rpctypes.ErrAuthFailed):
+		remedy = "; check --source-user and --source-password-file"
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		remedy = "; the user must be able to read all keys, or all of --prefix"
+	}
+	return fmt.Errorf("etcd at %s: %w%s", strings.Join(e.connection.Addrs, ","), err, remedy)
+}

@@ -1,0 +1,283 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+)
+
+const (
+	// scanCount is about how many keys one SCAN looks at.
+	scanCount = 1000
+	// fetchBytes bounds the values that one request asks for.
+	fetchBytes = 16 << 20
+)
+
+// Database says which database of Redis is read.
+type Database struct {
+	Number int
+	// Chosen is set if the user named it. Otherwise the keys of other databases are omissions.
+	Chosen bool
+}
+
+// Redis reads one running server with SCAN, which is not a consistent snapshot.
+type Redis struct {
+	connection Connection
+	network    string
+	database   Database
+	client     *redis.Client
+	info       map[string]string // as it was when Read began
+}
+
+// NewRedis returns a source for the one address of c. It connects when it is read.
+func NewRedis(c Connection, database Database) *Redis { return newRedis("tcp", c, database) }
+
+func newRedis(network string, c Connection, database Database) *Redis {
+	r := &Redis{connection: c, network: network, database: database}
+	r.client = r.open(database.Number)
+	return r
+}
+
+func (r *Redis) open(database int) *redis.Client {
+	c := r.connection
+	return redis.NewClient(&redis.Options{
+		Network: r.network, Addr: c.Addrs[0], DB: database, Username: c.User, Password: c.Password, TLSConfig: c.TLS,
+		DialTimeout: c.Timeout, ReadTimeout: c.Timeout, WriteTimeout: c.Timeout, DialerRetries: 1,
+		Protocol: 2, DisableIdentity: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
+}
+
+// Close implements Source.
+func (r *Redis) Close() { r.client.Close() }
+
+// Read implements Source.
+func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
+	defer func() { err = r.explain(err) }()
+	if r.info, err = r.readInfo(ctx); err != nil {
+		if _, answered := errors.AsType[redis.Error](err); !answered {
+			return fmt.Errorf("%w (%w)", ErrUnreachable, err)
+		}
+		return err
+	}
+	if r.info["redis_mode"] == "sentinel" {
+		return errors.New("it is a Sentinel, which holds no keys: name the master")
+	}
+	if r.info["master_link_status"] == "down" {
+		return errors.New("it is a replica that has lost its master, and may lack keys: name the master")
+	}
+	if err := r.omitOtherNodes(ctx, to); err != nil {
+		return err
+	}
+	if err := r.omitFunctions(ctx, to); err != nil {
+		return err
+	}
+	if err := r.omitOtherDatabases(ctx, prefix, to); err != nil {
+		return err
+	}
+	return scan(ctx, r.client, prefix, func(keys []string) error { return r.readPage(ctx, keys, to) })
+}
+
+// Changed implements Source. Redis counts changes only since its last save, so a save can hide some.
+func (r *Redis) Changed(ctx context.Context) (bool, error) {
+	const changes = "rdb_changes_since_last_save"
+	now, err := r.readInfo(ctx)
+	if err != nil {
+		return false, r.explain(err)
+	}
+	return now[changes] != r.info[changes] && now[changes] != "0", nil
+}
+
+func (r *Redis) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	var remedy string
+	switch code, _, _ := strings.Cut(err.Error(), " "); code {
+	case "NOAUTH", "WRONGPASS":
+		remedy = "; check --source-user and --source-password-file"
+	case "NOPERM":
+		remedy = "; the user needs the keys, and +@read +info +select +cluster|nodes +function|list"
+	case "MOVED", "ASK":
+		remedy = "; name a master of the Redis Cluster, at a time when no slot is moving"
+	}
+	return fmt.Errorf("Redis at %s: %w%s", r.connection.Addrs[0], r.connection.hide(err), remedy)
+}
+
+func (r *Redis) readInfo(ctx context.Context) (map[string]string, error) {
+	text, err := r.client.Info(ctx).Result()
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields, err
+}
+
+// omitOtherNodes names the other masters of a Redis Cluster. It does not connect to them.
+func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
+	if r.info["cluster_enabled"] != "1" {
+		return nil
+	}
+	nodes, err := r.client.ClusterNodes(ctx).Result()
+	for line := range strings.Lines(nodes) {
+		const addr, flags, firstSlot = 1, 2, 8
+		if fields := strings.Fields(line); len(fields) > firstSlot && !strings.Contains(fields[flags], "myself") {
+			node, _, _ := strings.Cut(fields[addr], "@")
+			to.omit("other node of the Redis Cluster", node)
+		}
+	}
+	return err
+}
+
+func (r *Redis) omitFunctions(ctx context.Context, to *Snapshot) error {
+	if n := r.info["number_of_libraries"]; n == "" || n == "0" {
+		return nil
+	}
+	libraries, err := r.client.FunctionList(ctx, redis.FunctionListQuery{}).Result()
+	for _, library := range libraries {
+		to.omit("library of functions", library.Name)
+	}
+	return err
+}
+
+func (r *Redis) omitOtherDatabases(ctx context.Context, prefix string, to *Snapshot) error {
+	if r.database.Chosen {
+		return nil
+	}
+	for _, field := range slices.Sorted(maps.Keys(r.info)) {
+		digits, isDatabase := strings.CutPrefix(field, "db")
+		number, err := strconv.Atoi(digits)
+		if !isDatabase || err != nil || number == r.database.Number {
+			continue
+		}
+		other := r.open(number)
+		err = scan(ctx, other, prefix, func(keys []string) error {
+			for _, key := range keys {
+				to.omit("key of database "+digits, key)
+			}
+			return nil
+		})
+		other.Close()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// globEscaper makes a pattern of SCAN that matches only the text itself.
+var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+
+// scan yields the keys by page. It may repeat a key while Redis shrinks its table.
+func scan(ctx context.Context, from *redis.Client, prefix string, page func([]string) error) error {
+	for cursor := uint64(0); ; {
+		keys, next, err := from.Scan(ctx, cursor, globEscaper.Replace(prefix)+"*", scanCount).Result()
+		if err != nil {
+			return err
+		}
+		if err := page(keys); err != nil {
+			return err
+		}
+		if next == 0 {
+			return nil
+		}
+		cursor = next
+	}
+}
+
+// readPage asks for lengths before values, so that a value beyond the limit is never fetched.
+func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
+	keys, err := r.keepStrings(ctx, keys, to)
+	if err != nil {
+		return err
+	}
+	pipe, lengths := r.client.Pipeline(), make([]*redis.IntCmd, len(keys))
+	for i, key := range keys {
+		lengths[i] = pipe.StrLen(ctx, key)
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return err
+	}
+	var batch []string
+	var size int64
+	for i, key := range keys {
+		if !to.admit(key, lengths[i].Val()) {
+			continue
+		}
+		batch = append(batch, key)
+		size += lengths[i].Val()
+		if size < fetchBytes {
+			continue
+		}
+		if err := r.fetch(ctx, batch, to); err != nil {
+			return err
+		}
+		batch, size = nil, 0
+	}
+	return r.fetch(ctx, batch, to)
+}
+
+// keepStrings omits the keys of other types, and returns the rest.
+func (r *Redis) keepStrings(ctx context.Context, keys []string, to *Snapshot) (kept []string, err error) {
+	pipe, types := r.client.Pipeline(), make([]*redis.StatusCmd, len(keys))
+	for i, key := range keys {
+		types[i] = pipe.Type(ctx, key)
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return nil, err
+	}
+	for i, key := range keys {
+		switch kind := types[i].Val(); kind {
+		case "string":
+			kept = append(kept, key)
+		case "none":
+			to.Expired++
+		default:
+			to.omit("key of type "+kind, key)
+		}
+	}
+	return kept, nil
+}
+
+func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
+	const noExpiry, noKey = -1, -2 // replies of PTTL
+	pipe, values, ttls := r.client.Pipeline(), make([]*redis.StringCmd, len(keys)), make([]*redis.Cmd, len(keys))
+	for i, key := range keys {
+		values[i] = pipe.Get(ctx, key)
+		ttls[i] = pipe.Do(ctx, "pttl", key) // a time.Duration cannot hold every TTL
+	}
+	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
+		return err
+	}
+	for i, key := range keys {
+		ttl, err := ttls[i].Int64()
+		if err != nil {
+			return err
+		}
+		value, err := values[i].Bytes()
+		if errors.Is(err, redis.Nil) || ttl == noKey {
+			to.Expired++
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		e := entry{Key: []byte(key), Value: value}
+		if ttl != noExpiry {
+			e.ExpiryMs = expiryAfter(ttl)
+		}
+		if err := to.add(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+package importer
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"strings"
+	"time"
+)
+
+// Source is a database that keys are copied from.
+type Source interface {
+	// Read adds the keys that begin with prefix to the snapshot, and tells it what is left out.
+	Read(ctx context.Context, prefix string, to *Snapshot) error
+	// Changed reports whether the source is known to have been written to since Read began.
+	Changed(ctx context.Context) (bool, error)
+	Close()
+}
+
+// Connection says how to reach a running source.
+type Connection struct {
+	Addrs          []string
+	User, Password string
+	TLS            *tls.Config   // nil for no encryption
+	Timeout        time.Duration // of one request
+}
+
+// ErrUnreachable is the cause of an error if the source did not answer.
+var ErrUnreachable = errors.New("no answer: is it running, and are its address and the --source-tls flags right?")
+
+// hide removes the password from an error. A server that does not know a command repeats its arguments.
+func (c Connection) hide(err error) error {
+	if err == nil || c.Password == "" {
+		return err
+	}
+	if before, _, found := strings.Cut(err.Error(), ", with args beginning with"); found {
+		return errors.New(before)
+	}
+	return err
+}

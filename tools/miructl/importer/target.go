@@ -1,0 +1,73 @@
+package importer
+
+import (
+	"context"
+	"iter"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Cluster is what an import asks of a client.
+type Cluster interface {
+	bulk.Writer
+	bulk.Reader
+	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+}
+
+// Target is the cluster that an import writes to.
+type Target struct {
+	Cluster Cluster
+	Options bulk.Options
+	// KeepExisting writes only keys that are absent.
+	KeepExisting bool
+}
+
+// FirstKey returns a key of the cluster that begins with prefix, or nil.
+func (t Target) FirstKey(ctx context.Context, prefix string) ([]byte, error) {
+	for record, err := range t.Cluster.Scan(ctx, client.Range{Prefix: []byte(prefix), Limit: 1, KeysOnly: true}) {
+		return record.Key, err
+	}
+	return nil, nil
+}
+
+// Write writes the snapshot, and returns how many of done.Records existed and were kept. A write
+// that took effect without an answer counts as kept, because its retry finds the key.
+func (t Target) Write(ctx context.Context, s *Snapshot, done *bulk.Progress) (kept int64, err error) {
+	if !t.KeepExisting {
+		return 0, bulk.Load(ctx, t.Cluster, s.records(), t.options(), done)
+	}
+	to := &absentWriter{to: t.Cluster}
+	err = bulk.Load(ctx, to, s.records(), t.options(), done)
+	return to.kept.Load(), err
+}
+
+// Compare returns the keys that the cluster does not hold as the snapshot does. A key that was kept
+// may come from an earlier import, which computed a slightly different expiry. So with
+// KeepExisting it only matters whether a key expires.
+func (t Target) Compare(ctx context.Context, s *Snapshot, done *bulk.Progress) ([]bulk.Difference, error) {
+	want := s.records()
+	want.anyExpiry = t.KeepExisting
+	return bulk.Verify(ctx, t.Cluster, want, t.options(), done)
+}
+
+func (t Target) options() bulk.Options {
+	o := t.Options
+	o.Unit = "record"
+	return o
+}
+
+// absentWriter leaves existing keys as they are.
+type absentWriter struct {
+	to   bulk.Writer
+	kept atomic.Int64
+}
+
+func (w *absentWriter) Put(ctx context.Context, key, value []byte, options ...client.WriteOption) (client.Write, error) {
+	write, err := w.to.Put(ctx, key, value, append(options, client.IfAbsent())...)
+	if err == nil && !write.Applied {
+		w.kept.Add(1)
+	}
+	return write, err
+}
