@@ -130,8 +130,8 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Orders = v.Instructions(h.session)
 		resp.Level = uint32(v.Level())
 		resp.TxnSyncOff = v.TxnSyncOff()
-		if version, stores := v.Stores(); version > known {
-			resp.StoresVersion, resp.Stores = version, stores
+		if v.StoresVersion() > known {
+			resp.StoresVersion, resp.Stores = v.Stores()
 		}
 	})
 	return resp

@@ -45,6 +45,9 @@ type placing struct {
 	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains is what each drained store had when its drain was first seen.
 	drains map[ident.StoreID]drain
+	// hostsChanged says that the streams have yet to hear of changed records. They hear once per
+	// round, because each time every store's stream goes through all its replicas.
+	hostsChanged bool
 	// splitting says that a split is under way.
 	splitting bool
 	// history is the load that automatic splits depend on.
@@ -95,7 +98,10 @@ func (c *coordinator) place(ctx context.Context, now time.Time) error {
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.SetInstructions(instructions) })
-	if len(instructions) > 0 {
+	if c.placing.hostsChanged {
+		c.placing.hostsChanged = false
+		c.notifyStreams()
+	} else if len(instructions) > 0 {
 		c.instructions.notify()
 	}
 	if now.Sub(c.placing.passed) >= passInterval {
@@ -133,7 +139,7 @@ func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store i
 		return err
 	}
 	c.withView(func(v *cluster.View) { c.recordShard(v, changed) })
-	c.notifyStreams()
+	c.placing.hostsChanged = true
 	return nil
 }
 

@@ -161,11 +161,12 @@ func (v *View) whyLeaderless(sh *shard, links BrokenLinks, now time.Time) (why, 
 // be taken in.
 func (v *View) withoutLog(sh *shard) []ident.StoreID {
 	var stores []ident.StoreID
-	for _, s := range v.sortedStores() {
-		if s.replicas[sh.id()].GetState() == pdpb.ReplicaState_REPLICA_STATE_JOINING {
-			stores = append(stores, s.id())
+	for _, id := range storeIDs(sh.record.Stores) {
+		if s := v.stores[id]; s != nil && s.replicas[sh.id()].GetState() == pdpb.ReplicaState_REPLICA_STATE_JOINING {
+			stores = append(stores, id)
 		}
 	}
+	slices.Sort(stores)
 	return stores
 }
 

@@ -127,13 +127,21 @@ func (snap *Snapshot) Store(id ident.StoreID) *StoreInfo {
 	return nil
 }
 
-// Shard is the named shard, nil if there is none.
-func (snap *Snapshot) Shard(id ident.ShardID) *ShardInfo {
+// Index is the index of a shard in Shards, -1 if there is none.
+func (snap *Snapshot) Index(id ident.ShardID) int {
 	i, found := slices.BinarySearchFunc(snap.Shards, id, func(sh ShardInfo, id ident.ShardID) int { return cmp.Compare(sh.ID, id) })
 	if !found {
-		return nil
+		return -1
 	}
-	return &snap.Shards[i]
+	return i
+}
+
+// Shard is the named shard, nil if there is none.
+func (snap *Snapshot) Shard(id ident.ShardID) *ShardInfo {
+	if i := snap.Index(id); i >= 0 {
+		return &snap.Shards[i]
+	}
+	return nil
 }
 
 // Hosts counts the stores that can be given replicas, now or when they are

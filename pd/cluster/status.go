@@ -45,7 +45,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 		if v.led(sh, now) {
 			status.ShardsWithLeader++
 		}
-		if v.fullyReplicated(sh, links, now) {
+		if v.fullyReplicated(sh, int(status.ReplicasWanted), links, now) {
 			status.ShardsFullyReplicated++
 		}
 	}
@@ -107,7 +107,7 @@ func (v *View) targetVoters() int {
 
 // fullyReplicated reports whether the shard has a leader and the target number of running
 // voters, none of which needs a snapshot or is cut off from the leader.
-func (v *View) fullyReplicated(sh *shard, links BrokenLinks, now time.Time) bool {
+func (v *View) fullyReplicated(sh *shard, target int, links BrokenLinks, now time.Time) bool {
 	if !v.led(sh, now) {
 		return false
 	}
@@ -123,7 +123,7 @@ func (v *View) fullyReplicated(sh *shard, links BrokenLinks, now time.Time) bool
 		}
 		voters++
 	}
-	return voters >= v.targetVoters()
+	return voters >= target
 }
 
 func (v *View) runs(sh *shard, p *metapb.Peer, now time.Time) bool {
@@ -142,7 +142,7 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 		status := &pdpb.StoreStatus{
 			Store:           v.shown(s, now),
 			Stats:           s.stats,
-			Replicas:        v.replicaCount(s),
+			Replicas:        s.replicaCount(),
 			Leaders:         v.leaderships(s),
 			LastReportMsAgo: uint64(v.silence(s, now).Milliseconds()),
 		}
@@ -158,16 +158,11 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 
 // replicaCount is what a store has reported. Without a report, as after a failover of the placement
 // driver, it is what the shards' records say: a store that is down must not look empty.
-func (v *View) replicaCount(s *store) (n uint32) {
+func (s *store) replicaCount() uint32 {
 	if s.hasFullReport {
 		return uint32(len(s.replicas))
 	}
-	for _, sh := range v.shards {
-		if sh.mayHost(s.id()) {
-			n++
-		}
-	}
-	return n
+	return uint32(len(s.hosts))
 }
 
 // leaderships counts the shards that a store leads.

@@ -96,12 +96,7 @@ func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 	if r.GetOpen() == 0 {
 		return nil
 	}
-	for _, sh := range v.shards {
-		if hashes := sh.record.GetRange(); hashes.GetFirst() <= r.OldestHome && r.OldestHome <= hashes.GetLast() {
-			return sh
-		}
-	}
-	return nil
+	return v.shardOfHash(r.OldestHome)
 }
 
 // findStuckTransactions reports the shards with locks that do not end, grouped by the home.

@@ -73,8 +73,8 @@ type View struct {
 	// splits under way (split.go).
 	shards, dormant, splits map[ident.ShardID]*shard
 	splitLimits             SplitLimits
-	// sorted caches the shards sorted by id; nil if stale.
-	sorted []*shard
+	// sorted caches the shards sorted by id, and byRange by their hashes; nil if stale.
+	sorted, byRange []*shard
 	// medianWrite is the median write latency of the stores at the last cluster snapshot.
 	medianWrite time.Duration
 	// fences counts the fences given in this term.
@@ -241,6 +241,7 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	}
 	sh.record, sh.updatedAt = record, now
 	v.file(sh, was, now)
+	v.byRange = nil
 	for _, host := range record.Stores {
 		if s := v.stores[ident.StoreID(host)]; s != nil && record.Serves() {
 			s.hosts[id] = sh
@@ -291,6 +292,9 @@ func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.St
 	return need, overLimit
 }
 
+// StoresVersion is the version that Stores would return.
+func (v *View) StoresVersion() uint64 { return v.storesVersion }
+
 // Stores lists the recorded stores and their version.
 func (v *View) Stores() (version uint64, stores []*metapb.Store) {
 	for _, s := range v.sortedStores() {
@@ -314,6 +318,20 @@ func (v *View) sortedShards() []*shard {
 		v.sorted = sortShards(v.shards)
 	}
 	return v.sorted
+}
+
+// shardOfHash returns the shard that serves a hash, nil if none does.
+func (v *View) shardOfHash(hash uint32) *shard {
+	if v.byRange == nil {
+		v.byRange = slices.SortedFunc(maps.Values(v.shards), func(a, b *shard) int {
+			return cmp.Compare(a.record.GetRange().GetLast(), b.record.GetRange().GetLast())
+		})
+	}
+	i, _ := slices.BinarySearchFunc(v.byRange, hash, func(sh *shard, hash uint32) int { return cmp.Compare(sh.record.GetRange().GetLast(), hash) })
+	if i == len(v.byRange) || v.byRange[i].record.GetRange().GetFirst() > hash {
+		return nil
+	}
+	return v.byRange[i]
 }
 
 func sortShards(shards map[ident.ShardID]*shard) []*shard {

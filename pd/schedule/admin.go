@@ -79,7 +79,7 @@ func (r AdminRequest) String() string {
 func planRequests(ps *pass) {
 	for _, r := range ps.requests {
 		if sh := ps.Shard(r.Shard); sh != nil && !r.Granted(sh) {
-			if i := ps.index(sh); ps.idle(i) {
+			if i := ps.Index(sh.ID); ps.idle(i) {
 				ps.grant(i, r)
 			}
 		}
@@ -105,7 +105,7 @@ func explainRequests(ps *pass, sh *cluster.ShardInfo) {
 	for _, r := range ps.requests {
 		if r.Shard == sh.ID && !r.Granted(sh) {
 			ps.say("an administrator requested %v", r)
-			if i := ps.index(sh); ps.idle(i) {
+			if i := ps.Index(sh.ID); ps.idle(i) {
 				ps.grant(i, r)
 			}
 		}

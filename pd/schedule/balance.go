@@ -181,7 +181,7 @@ func (ps *pass) carried(at int) string {
 }
 
 func explainBalance(ps *pass, sh *cluster.ShardInfo) {
-	i := ps.index(sh)
+	i := ps.Index(sh.ID)
 	if !ps.movable(i) {
 		ps.say("a shard moves for balance only when all its voters are live and caught up, and it has no operation")
 		return

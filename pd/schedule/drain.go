@@ -60,7 +60,7 @@ func explainDrain(ps *pass, sh *cluster.ShardInfo) {
 	if leaver == 0 {
 		return
 	}
-	if i := ps.index(sh); ps.idle(i) {
+	if i := ps.Index(sh.ID); ps.idle(i) {
 		ps.evacuate(i, leaver)
 	}
 }

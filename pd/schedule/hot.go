@@ -53,8 +53,8 @@ func (ps *pass) heatLimit() float64 {
 // wouldBeHot reports whether a store would have too much traffic if it led the
 // shard as well. Evening out the number of leaders must not undo what was done
 // for traffic.
-func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo) bool {
-	return sh.Heat() > 0 && ps.Accounts[at].Heat+sh.Heat() > ps.heatLimit()
+func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
+	return sh.Heat() > 0 && ps.Accounts[at].Heat+sh.Heat() > limit
 }
 
 // cools reports whether the receiver of a shard would have less traffic than the

@@ -120,7 +120,7 @@ func (ps *pass) evenOut(source int) bool {
 // even after it received one. Empty if there is none.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
-	ceiling := ps.LeaderShare(source, -1)
+	ceiling, heatLimit := ps.LeaderShare(source, -1), ps.heatLimit()
 	came := map[int]handover{source: {shard: -1}}
 	for queue := []int{source}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
@@ -131,7 +131,7 @@ func (ps *pass) chain(source int) []handover {
 			if !ps.movable(int(i)) {
 				continue
 			}
-			for _, to := range ps.transferees(int(i)) {
+			for _, to := range ps.transferees(int(i), heatLimit) {
 				if _, seen := came[to]; seen {
 					continue
 				}
@@ -147,13 +147,13 @@ func (ps *pass) chain(source int) []handover {
 }
 
 // transferees are the stores that could lead a shard instead, without becoming hot.
-func (ps *pass) transferees(i int) []int {
+func (ps *pass) transferees(i int, heatLimit float64) []int {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh}
 	var transferees []int
 	for j := range sh.Peers {
 		at := ps.Place(sh.Peers[j].Store())
-		if at >= 0 && ps.AdmitsLeader(q, at) && !ps.wouldBeHot(at, sh) {
+		if at >= 0 && ps.AdmitsLeader(q, at) && !ps.wouldBeHot(at, sh, heatLimit) {
 			transferees = append(transferees, at)
 		}
 	}
@@ -173,10 +173,10 @@ func explainLeaders(ps *pass, sh *cluster.ShardInfo) {
 	if sh.Leader == 0 {
 		return
 	}
-	i, from := ps.index(sh), ps.Place(sh.Leader.Store())
+	i, from := ps.Index(sh.ID), ps.Place(sh.Leader.Store())
 	ps.say("store %v leads it and %s in all", sh.Leader.Store(), plural.Of(ps.Accounts[from].Leaders, "shard"))
 	ps.show(func() []placement.Verdict { return ps.LeaderVerdicts(&placement.Question{Shard: sh}) })
-	for _, at := range ps.transferees(i) {
+	for _, at := range ps.transferees(i, ps.heatLimit()) {
 		verdict := "which would not improve the balance"
 		if ps.LeaderShare(at, 1) <= ps.LeaderShare(from, -1) {
 			verdict = "which improves the balance"

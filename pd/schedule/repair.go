@@ -45,18 +45,9 @@ func explainRepair(ps *pass, sh *cluster.ShardInfo) {
 		ps.say("nothing to repair: %d of %d voters, all live and as far apart as their labels allow", len(sh.Peers), ps.Wanted())
 		return
 	}
-	if i := ps.index(sh); ps.idle(i) {
+	if i := ps.Index(sh.ID); ps.idle(i) {
 		ps.repair(i)
 	}
-}
-
-func (ps *pass) index(sh *cluster.ShardInfo) int {
-	for i := range ps.Shards {
-		if &ps.Shards[i] == sh {
-			return i
-		}
-	}
-	return -1
 }
 
 // healthy reports whether a shard has its target number of voters, none lost, and no learner.

@@ -202,7 +202,7 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if left := sp.backoff(sh); left > 0 {
 		return fmt.Sprintf("attempt %d was given up (%s), and the next is due in %v", sh.Split.Failures, sh.Split.Failure, left.Round(time.Second))
 	}
-	if !sp.movable(sp.index(sh)) || len(sh.Peers) != sp.Wanted() || len(sh.Hosts) != len(sh.Peers) {
+	if !sp.movable(sp.Index(sh.ID)) || len(sh.Peers) != sp.Wanted() || len(sh.Hosts) != len(sh.Peers) {
 		return "a shard splits only when it has its target number of voters, all live and caught up, and no operation"
 	}
 	if v, refused := sp.SplitVerdict(sh); refused {
