@@ -188,8 +188,8 @@ func (b *bank) unknownSteps(c *bankCall) []*step {
 	for _, op := range branch {
 		w := write.Of(op.GetWrite())
 		key := string(w.Key)
-		switch was, _ := s.read(key); {
-		case op.GetGet() != nil, w.Op == command.Delete && was == "":
+		switch {
+		case op.GetGet() != nil, w.Op == command.Delete && s.read(key) == "":
 			continue
 		case w.Condition != nil && c.txn.NonAtomic && !b.tookEffect(op):
 			continue

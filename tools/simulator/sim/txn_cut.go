@@ -149,7 +149,7 @@ func commitAfterDrain(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
 	s.hold(request.TxnFinish)
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.release(pins)
 	s.advance(cutPause)
 }
@@ -181,6 +181,6 @@ func deposedLeaderPins(s bankScene) {
 // pinLostDuringBackup lets the second pin lapse after the first is read, and a transfer follow (B5).
 func pinLostDuringBackup(s bankScene) {
 	s.beginBackup(s.holdIf(func(f *flight) bool { return f.step.Request.GetPinPage() != nil && f.step.Pin.Shard == otherShard }))
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.advance(pinLifetime + 3*tick)
 }

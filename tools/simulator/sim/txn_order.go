@@ -78,13 +78,13 @@ func (s *step) String() string {
 	return s.name
 }
 
-// read returns what the step found under a key.
-func (s *step) read(key string) (value string, ok bool) {
+// read returns what the step found under a key, "" if nothing or if it has not looked.
+func (s *step) read(key string) string {
 	i := slices.IndexFunc(s.reads, func(r keyRead) bool { return r.key == key })
 	if i < 0 {
-		return "", false
+		return ""
 	}
-	return s.reads[i].value, true
+	return s.reads[i].value
 }
 
 // checkSerialOrder checks steps against the changes of each key. mayDelete reports whether a call
@@ -131,8 +131,7 @@ func (o *serialOrder) find(key, value string) int {
 func (o *serialOrder) claim(s *step, write keyWrite) {
 	states, at := o.states[write.key], o.find(write.key, write.value)
 	if write.value == "" {
-		deleted, _ := s.read(write.key)
-		at = o.find(write.key, deleted) + 1
+		at = o.find(write.key, s.read(write.key)) + 1
 	}
 	if at <= 0 || at == len(states) || states[at].effect.value != write.value || states[at].writer != nil {
 		o.world.fail("%v took effect, and its change of %q to %q is missing", s, write.key, write.value)
@@ -150,12 +149,13 @@ func (o *serialOrder) orderWrites(key string, mayDelete func(*effect) bool) {
 	states := o.states[key][:1:1]
 	for i, s := range o.states[key][1:] {
 		last := states[len(states)-1]
+		mayReap := last.expired && o.mayHaveExpired(last.effect, s.effect.at)
 		switch {
 		case s.writer != nil:
 		case !s.effect.deleted:
 			o.world.fail("%q became %q, by a call that was refused, took another branch or took effect twice", key, s.effect.value)
 			return
-		case !mayDelete(s.effect) && !(last.expired && o.mayHaveExpired(last.effect, s.effect.at)):
+		case !mayReap && !mayDelete(s.effect):
 			o.world.fail("%q was deleted at %v without a request", key, s.effect.at)
 			return
 		default:
@@ -178,8 +178,7 @@ func (o *serialOrder) replacedWhileLive(key string, at int) bool {
 	if at+1 == len(states) || states[at+1].writer == nil {
 		return false
 	}
-	value, _ := states[at+1].writer.read(key)
-	return value == states[at].effect.value
+	return states[at+1].writer.read(key) == states[at].effect.value
 }
 
 func (o *serialOrder) mayHaveExpired(e *effect, by Time) bool {

@@ -152,8 +152,9 @@ func (s bankScene) set(keys ...string) *bankCall {
 	return c
 }
 
-// pay returns a transfer of an amount. It closes the first account if that empties it.
-func (s bankScene) pay(from, to string, amount int64) *bankCall {
+// pay returns a transfer of a fixed amount. It closes the first account if that empties it.
+func (s bankScene) pay(from, to string) *bankCall {
+	const amount = 5
 	c := s.newCall(transaction)
 	c.options = transact.Options{NoVersions: true}
 	debit := deleteOp(from)

@@ -65,14 +65,14 @@ func splitScene(name string, act func(s bankScene)) bankScenario {
 // powerFailureAfterPrepare strikes the other shard once the transfer has committed (X22).
 func powerFailureAfterPrepare(s bankScene) {
 	s.hold(request.TxnFinish)
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.failPower(s.storesOf(otherShard)...)
 }
 
 // powerFailureAfterDecision strikes the home once the other part is finished.
 func powerFailureAfterDecision(s bankScene) {
 	forgets := s.hold(request.TxnForget)
-	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.begin(s.pay(s.accounts[0], s.accounts[1]))
 	s.awaitHeld(forgets)
 	s.failPower(s.storesOf(homeShard)...)
 }
@@ -81,7 +81,7 @@ func powerFailureAfterDecision(s bankScene) {
 // dropped. Then its TxnDecide arrives.
 func powerFailureAfterAbort(s bankScene) {
 	decides := s.hold(request.TxnDecide)
-	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.begin(s.pay(s.accounts[0], s.accounts[1]))
 	s.awaitHeld(decides)
 	s.run(s.reading(plainCall, s.accounts[1:2]))
 	s.failPower(s.storesOf(homeShard)...)
@@ -93,7 +93,7 @@ func powerFailureAfterRepeat(s bankScene) {
 		n.pause(syncerLoop)
 	}
 	s.advance(s.shape.syncDelay) // a turn may be scheduled already
-	s.begin(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.begin(s.pay(s.accounts[0], s.accounts[1]))
 	s.await("the home commits", func() bool { return !s.newest(s.accounts[0]).deleted })
 	s.begin(s.reading(plainCall, s.accounts[1:2]))
 	s.advance(2 * lockWait)
@@ -102,7 +102,7 @@ func powerFailureAfterRepeat(s bankScene) {
 
 // powerFailureAfterFinish strikes the other shard once the home has forgotten the commit.
 func powerFailureAfterFinish(s bankScene) {
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.advance(forgetEvery + 20*millisecond)
 	s.failPower(s.storesOf(otherShard)...)
 }
@@ -154,11 +154,11 @@ func absentInBothFetches(s bankScene) {
 	firstOfOther, secondOfHome := fetches(otherShard, false), fetches(homeShard, true)
 	s.begin(s.reading(transaction, s.accounts))
 	s.advance(20 * millisecond)
-	s.run(s.pay(s.accounts[1], s.accounts[0], 5))
+	s.run(s.pay(s.accounts[1], s.accounts[0]))
 	s.release(firstOfOther)
 	s.awaitHeld(secondOfHome)
 	s.advance(20 * millisecond)
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	if s.odds(0.7) {
 		s.advance(30 * millisecond) // until the followers have applied it
 		s.restart(homeShard)
@@ -222,7 +222,7 @@ func forgottenCommit(s bankScene) {
 	s.limit = 2 * abandonAfter
 	s.routers[0].dead = true // its successor has the new limit
 	s.startRouter(0)
-	c := s.pay(s.accounts[0], s.accounts[1], 5)
+	c := s.pay(s.accounts[0], s.accounts[1])
 	decides := s.hold(request.TxnDecide)
 	s.begin(c)
 	s.awaitHeld(decides)
@@ -240,7 +240,7 @@ func forgottenCommit(s bankScene) {
 // homeSplits splits the home of a commit whose router has died. A child must report it (X11).
 func homeSplits(s bankScene) {
 	s.hold(request.TxnAbort, request.TxnFinish)
-	s.run(s.pay(s.accounts[0], s.accounts[1], 5))
+	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.routers[0].die()
 	if !s.beginSplit(homeShard) || !s.awaitSplit(homeShard, stateDone, sceneTimeout) {
 		s.fail("the home does not split: %s", s.unfinishedSplit())
