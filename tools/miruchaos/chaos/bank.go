@@ -103,15 +103,15 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 	if err == nil {
 		err = c.awaitRecovery(ctx)
 	}
-	if err == nil {
-		err = c.expect(ctx, "transactions do not resume", tellers.resumed())
-	}
 	mended := time.Since(began).Round(10 * time.Millisecond)
 	if err == nil {
 		err = c.expect(ctx, "no backup succeeds", backups.succeeded())
 	}
-	tellers.stop()
 	backups.stop()
+	if err == nil {
+		err = c.expect(ctx, "transactions do not resume", tellers.finish)
+	}
+	tellers.stop()
 	if err := cmp.Or(tellers.violation(), err); err != nil {
 		return said, err
 	}
@@ -202,9 +202,6 @@ func (b *bank) report(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(b.writes)) {
 		fmt.Fprintf(c.config.Out, "by %s: %v, %s\n", name, counts{name: b.writes[name]}.all(), plural.Of(b.reads[name], "read"))
 		reads += b.reads[name]
-		if b.writes[name].Acknowledged == 0 {
-			return fmt.Errorf("no write by %s was acknowledged, so the interface was not tested", name)
-		}
 	}
 	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n", b.routed.abortedByOthers, b.routed.transactions)
 	fmt.Fprintf(c.config.Out, "%s: %v; the sum held in %s and %s\n",
@@ -216,7 +213,7 @@ func (b *bank) report(ctx context.Context) error {
 func (g *tellerGroup) addTo(reads map[string]int) counts {
 	writes := counts{}
 	for _, t := range g.tellers {
-		reads[t.Name] += int(t.reads.Load())
+		reads[t.Name] += t.reads
 		writes.add(counts{t.Name: history.Counts(t.ledger)})
 	}
 	return writes

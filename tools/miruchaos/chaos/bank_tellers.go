@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
@@ -17,6 +18,8 @@ type tellerGroup struct {
 	cluster *cluster
 	tellers []*teller
 	found   atomic.Pointer[Found] // the first violation
+	// finishing is set once the fault is repaired.
+	finishing atomic.Bool
 
 	cancel  context.CancelFunc
 	calling sync.WaitGroup
@@ -28,11 +31,12 @@ type teller struct {
 	protocols.Teller
 	router  string
 	counter string // the key that its transfers increment
-	// ledger belongs to the teller's goroutine until the group has stopped.
+	// ledger and reads belong to the teller's goroutine until the group has stopped.
 	ledger verdict.Ledger
-	// The calls that were served, and the latest failure. A slow teller may lose every conflict.
-	reads, writes atomic.Int64
-	failure       atomic.Pointer[error]
+	reads  int
+
+	failure  atomic.Pointer[error] // the latest
+	finished atomic.Bool
 }
 
 func (t *teller) String() string { return t.Name + " by " + t.router }
@@ -67,26 +71,46 @@ func (g *tellerGroup) stop() {
 	g.closers = nil
 }
 
-// work calls until ctx ends. A quarter of the calls read all accounts.
+// work calls until the group finishes. A quarter of the calls read all accounts. The teller ends
+// with a read and a write that succeed, for which it competes with ever fewer others.
 func (g *tellerGroup) work(ctx context.Context, t *teller, r *rand.Rand) {
-	for ctx.Err() == nil {
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		var err error
+	read, write := t.read, func(ctx context.Context) error { return t.write(ctx, r) }
+	for ctx.Err() == nil && !g.finishing.Load() {
 		if r.IntN(4) == 0 {
-			err = t.read(call)
+			g.call(ctx, t, r, read)
 		} else {
-			err = t.write(call, r)
+			g.call(ctx, t, r, write)
 		}
-		cancel()
-		if errors.As(err, new(Found)) || errors.Is(err, protocols.ErrMalformed) {
-			g.found.CompareAndSwap(nil, &Found{fmt.Sprintf("in a call of %v, %v", t, err)})
-		}
-		if err != nil {
-			t.failure.Store(&err)
-			sleepRandom(r, 10, 10) // a router that is down refuses at once
-		}
-		sleepRandom(r, 0, 20) // so that some reads succeed without locks
 	}
+	for _, last := range []func(context.Context) error{read, write} {
+		for !g.call(ctx, t, r, last) {
+			if ctx.Err() != nil {
+				return
+			}
+		}
+	}
+	t.finished.Store(true)
+}
+
+// call makes one call, pauses, and reports whether the call succeeded. The pause grows with the
+// call's duration, so that a slow machine is not flooded with conflicts.
+func (g *tellerGroup) call(ctx context.Context, t *teller, r *rand.Rand, do func(context.Context) error) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	began := time.Now()
+	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	err := do(call)
+	cancel()
+	if errors.As(err, new(Found)) || errors.Is(err, protocols.ErrMalformed) {
+		g.found.CompareAndSwap(nil, &Found{fmt.Sprintf("in a call of %v, %v", t, err)})
+	}
+	if err != nil {
+		t.failure.Store(&err)
+		sleepRandom(r, 10, 10) // a router that is down refuses at once
+	}
+	sleepRandom(r, 0, 10+min(500, int(time.Since(began).Milliseconds())))
+	return err == nil
 }
 
 func (t *teller) read(ctx context.Context) error {
@@ -97,7 +121,7 @@ func (t *teller) read(ctx context.Context) error {
 	if err := verdict.CheckSum(capital, allAccounts, balances); err != nil {
 		return Found{err.Error()}
 	}
-	t.reads.Add(1)
+	t.reads++
 	return nil
 }
 
@@ -111,9 +135,6 @@ func (t *teller) write(ctx context.Context, r *rand.Rand) (err error) {
 		})
 	}
 	t.ledger.Note(err)
-	if err == nil || errors.Is(err, protocols.ErrConflict) {
-		t.writes.Add(1)
-	}
 	return err
 }
 
@@ -140,28 +161,22 @@ func (g *tellerGroup) violation() error {
 	return nil
 }
 
-// resumed returns a check that each teller has read and written since this call.
-func (g *tellerGroup) resumed() func(context.Context) error {
-	var reads, writes []int64
+// finish lets the tellers make their last calls, and returns an error until all have succeeded.
+func (g *tellerGroup) finish(context.Context) error {
+	g.finishing.Store(true)
+	if err := g.violation(); err != nil {
+		return fatal{err}
+	}
 	for _, t := range g.tellers {
-		reads = append(reads, t.reads.Load())
-		writes = append(writes, t.writes.Load())
-	}
-	return func(context.Context) error {
-		if err := g.violation(); err != nil {
-			return fatal{err}
+		if t.finished.Load() {
+			continue
 		}
-		for i, t := range g.tellers {
-			if t.reads.Load() > reads[i] && t.writes.Load() > writes[i] {
-				continue
-			}
-			if last := t.failure.Load(); last != nil {
-				return fmt.Errorf("%v has not both read and written; its last failure: %w", t, *last)
-			}
-			return fmt.Errorf("%v has not both read and written", t)
+		if last := t.failure.Load(); last != nil {
+			return fmt.Errorf("%v has not both read and written; its last failure: %w", t, *last)
 		}
-		return nil
+		return fmt.Errorf("%v has not both read and written", t)
 	}
+	return nil
 }
 
 // checkLedgers compares each teller's counter with its outcomes, after stop.

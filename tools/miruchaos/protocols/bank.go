@@ -66,8 +66,8 @@ func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Telle
 // ErrMalformed marks a response that no correct cluster gives.
 var ErrMalformed = errors.New("the response is malformed")
 
-// ErrConflict is the refusal of a transfer whose balances changed after its teller had read them.
-var ErrConflict = errors.New("the balances have changed")
+// errConflict means that the balances changed between a teller's read and its write.
+var errConflict = refused{errors.New("the balances have changed")}
 
 // amount is what a teller that has read the balance of From moves.
 func (t Transfer) amount(balance int64) int64 {

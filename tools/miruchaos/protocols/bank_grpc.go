@@ -56,7 +56,7 @@ func (d grpcClient) transferByTxn(ctx context.Context, t Transfer) error {
 	case err != nil:
 		return markRefused(err)
 	case !result.Succeeded:
-		return refused{ErrConflict}
+		return errConflict
 	}
 	return checkApplied(result.Applied)
 }

@@ -48,7 +48,7 @@ func (d redisClient) transferByMulti(ctx context.Context, t Transfer) error {
 	}, t.From, t.To)
 	switch {
 	case errors.Is(err, redis.TxFailedErr):
-		return refused{ErrConflict}
+		return errConflict
 	case err != nil && !sent:
 		return refused{err}
 	}
