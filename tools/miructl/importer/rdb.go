@@ -120,6 +120,7 @@ func (f RDB) serve(ctx context.Context, dir, socket string) (stop func(), err er
 	}
 	server := exec.CommandContext(ctx, f.Program, "--port", "0", "--unixsocket", socket, "--dir", dir, "--dbfilename", "dump.rdb",
 		"--save", "", "--appendonly", "no", "--databases", "1024", "--sanitize-dump-payload", "yes")
+	server.SysProcAttr = endWithParent()
 	log, err := server.StdoutPipe()
 	if err != nil {
 		return nil, err
