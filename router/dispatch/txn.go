@@ -30,6 +30,9 @@ type transaction struct {
 // StartTxn is Start for a Txn or an atomic batch over any keys, with options. The request must be
 // within the limits of X16.
 func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(transact.Result)) {
+	if req.GetBatchWrite() != nil && !hasOneHash(req) {
+		d.metrics.multiHashBatches.Inc()
+	}
 	x := &transaction{options: o}
 	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, respond: func(r *kvpb.Response) {
 		x.result.Response = r
@@ -41,16 +44,16 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 // startAtomic starts a Txn or an atomic batch. A Txn of one hash needs no coordinator, because it
 // follows its key through any split.
 func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	hashes := transact.Hashes(req)
-	oneHash := hashes.First == hashes.Last
-	if req.GetTxn() != nil && oneHash {
+	if req.GetTxn() != nil && hasOneHash(req) {
 		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
 		return
 	}
-	if req.GetBatchWrite() != nil && !oneHash {
-		d.metrics.multiHashBatches.Inc()
-	}
 	d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
+}
+
+func hasOneHash(req *kvpb.Request) bool {
+	hashes := transact.Hashes(req)
+	return hashes.First == hashes.Last
 }
 
 // begin takes the place of the flight's first attempt.
