@@ -121,6 +121,26 @@ func (c *cluster) writeLaterSamples(round string) {
 			}
 		}
 	}
+	if level >= 6 {
+		c.writeOverShards(kv, round)
+	}
+}
+
+// writeOverShards takes both branches of a transaction over enough tags to reach several shards.
+func (c *cluster) writeOverShards(kv *client.Client, round string) {
+	c.t.Helper()
+	var txn client.Txn
+	for tag := range 8 {
+		key := fmt.Appendf(nil, "%s%s/{%d}over shards", samplePrefix, round, tag)
+		txn.If = append(txn.If, client.Compare(key, client.IfAbsent()))
+		txn.Then = append(txn.Then, client.PutOp(key, []byte(round)))
+		txn.Else = append(txn.Else, client.AppendOp(key, []byte("!")), client.GetOp(key))
+	}
+	for run := range 2 {
+		if got, err := kv.Txn(c.t.Context(), txn); err != nil || got.Succeeded != (run == 0) || !got.Applied {
+			c.t.Fatalf("round %s, transaction %d over shards: %+v, %v", round, run, got, err)
+		}
+	}
 }
 
 // tryTxn returns the error of a transaction as text.
