@@ -66,7 +66,7 @@ func TestAReadPassesASharedLockUntilItsRecordExpires(t *testing.T) {
 		t.Errorf("after the release: %v", get.Response)
 	}
 	x.pass(200 * time.Millisecond)
-	if stamp := x.must(fetchCall("k")).GetFetch(); stamp.Stamps[0] != stamp.Version || x.handle().locks.LastRemoval() != stamp.Version {
+	if stamp := x.must(fetchCall("k")).GetFetch(); stamp.Stamps[0] != stamp.Version || x.handle().locks.LastRemoval([]byte("k")) != stamp.Version {
 		t.Errorf("the record was not reaped: %v", stamp)
 	}
 }

@@ -65,12 +65,12 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
 	if f.undecided {
 		return expiryPending
 	}
-	// After the records: a removal is noted before it can be seen.
-	lastRemoval := r.txnRead.locks.LastRemoval()
 	response := &kvpb.FetchResponse{Records: make([]*kvpb.GetResponse, len(ask.Keys)), Stamps: f.stamps, Version: r.txnRead.version}
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
-		response.Stamps[i] = cmp.Or(f.stamps[i], lastRemoval)
+		if f.stamps[i] == 0 { // after the record: a removal is noted before it can be seen
+			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
+		}
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: response}}
 }

@@ -4559,7 +4559,7 @@ type FetchResponse struct {
 	// One for each key.
 	Records []*GetResponse `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// One for each key: it has not been written since this version. It is that of the key's record,
-	// even an expired one, or else that of the shard's last removal.
+	// even an expired one, or else at least that of its last removal.
 	Stamps []uint64 `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`
 	// The shard's version before the keys were read.
 	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`

@@ -90,7 +90,7 @@ func (m *Machine) flushAll(b engine.Batch) {
 func (m *Machine) flush(b engine.Batch, w *write) {
 	m.key = keys.AppendData(m.key[:0], w.key)
 	if w.deleted {
-		m.txns.table.lastRemoval.Store(m.state.Version()) // before a reader can miss the record (X12)
+		m.txns.table.removals.note(w.key, m.state.Version()) // before a reader can miss the record (X12)
 		b.Delete(m.view.Space(), m.key)
 	} else {
 		m.value = keys.AppendRecord(m.value[:0], w.record)

@@ -167,16 +167,19 @@ func TestTheStampOfAbsentKeysCoversEveryRemoval(t *testing.T) {
 	first := h.machine.state.Version()
 	h.applyAlone(plainPut("k"))
 	h.commit()
-	if got := h.machine.Txns().LastRemoval(); got != first {
+	if got := h.machine.Txns().LastRemoval([]byte("k")); got != first {
 		t.Errorf("without a removal it is %d, want %d", got, first)
 	}
 	removed := h.applyAlone(command.Command{Kind: command.Delete, Key: []byte("k")}).Version
 	h.must(h.machine.Flush(h.batch))
-	if got := h.machine.Txns().LastRemoval(); got != removed {
+	if got := h.machine.Txns().LastRemoval([]byte("k")); got != removed {
 		t.Errorf("before the commit it is %d, want %d", got, removed)
 	}
+	if got := h.machine.Txns().LastRemoval([]byte("other")); got != first {
+		t.Errorf("that of another key is %d, want %d", got, first)
+	}
 	h.restart()
-	if got := h.machine.Txns().LastRemoval(); got != removed {
+	if got := h.machine.Txns().LastRemoval([]byte("k")); got != removed {
 		t.Errorf("after a restart it is %d, want %d", got, removed)
 	}
 }

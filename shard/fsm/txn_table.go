@@ -29,9 +29,9 @@ import (
 //
 // Only the applier writes, under mu. It reads without mu.
 type Txns struct {
-	loaded      atomic.Bool
-	locked      atomic.Bool // parts is not empty
-	lastRemoval atomic.Uint64
+	loaded   atomic.Bool
+	locked   atomic.Bool // parts is not empty
+	removals removals
 
 	mu        sync.RWMutex
 	parts     []*Part                 // not released, oldest first
@@ -122,9 +122,9 @@ func (t *Txns) Loaded() bool { return t.loaded.Load() }
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
 
-// LastRemoval is a version since which no record has been removed. It is the stamp of a key that
-// has no record, if it is read after the record (X12).
-func (t *Txns) LastRemoval() uint64 { return t.lastRemoval.Load() }
+// LastRemoval is a version since which a key has not been removed. It is the key's stamp if it has no
+// record, and must be read after the record (X12).
+func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
 // BlockingRead appends the parts for which a read of a key must wait, at a time of the shard.
 func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker {
@@ -255,7 +255,7 @@ func newTxns(version uint64) *Txns {
 		locks: map[string][]*lock{}, prepared: map[command.TxnID]*Part{},
 		commits: map[command.TxnID]*Decision{}, aborts: map[command.TxnID]*Decision{},
 	}
-	t.lastRemoval.Store(version)
+	t.removals.start = version
 	return t
 }
 

@@ -34,7 +34,7 @@ func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
 			return kvpb.ErrorResponse(write.LockedError(blockers[0].Lock(), state.Time, s.id))
 		}
 		var read effect.Outcome
-		stamp := s.Txns().LastRemoval()
+		stamp := s.Txns().LastRemoval(key)
 		if record := s.record(key); record != nil {
 			stamp = record.Version
 			if !record.Expired(state.Time) {

@@ -1,0 +1,37 @@
+package fsm
+
+import (
+	"hash/crc32"
+	"sync/atomic"
+)
+
+// removals gives a key without a record its stamp: a version since which it has not been removed (X12).
+//
+// One version for the whole shard would be right too, but then each expiry would make all
+// concurrent reads of absent keys start over. So keys are hashed into groups with a version each.
+// The applier writes, and any goroutine reads.
+type removals struct {
+	// start is the shard's version when the machine was created. Earlier removals are unknown.
+	start  uint64
+	groups atomic.Pointer[[removalGroups]atomic.Uint64] // nil before the first removal
+}
+
+const removalGroups = 1024
+
+func groupOf(key []byte) uint32 { return crc32.ChecksumIEEE(key) % removalGroups }
+
+// note must precede the commit of the removal.
+func (r *removals) note(key []byte, version uint64) {
+	if r.groups.Load() == nil {
+		r.groups.Store(new([removalGroups]atomic.Uint64))
+	}
+	r.groups.Load()[groupOf(key)].Store(version)
+}
+
+func (r *removals) last(key []byte) uint64 {
+	groups := r.groups.Load()
+	if groups == nil {
+		return r.start
+	}
+	return max(r.start, groups[groupOf(key)].Load())
+}
