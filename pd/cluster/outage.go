@@ -209,13 +209,11 @@ func (t *tally) count(alive bool) {
 
 func (t *tally) majority() bool { return 2*t.alive > t.all }
 
-// ahead reports whether a peer has applied a later configuration than a replica
-// has in its log: it would refuse its vote to so short a log.
+// ahead reports whether a peer has applied a later configuration than a replica. It refuses its vote
+// if its log is longer, which reports do not show. If not, the replica has had five election
+// timeouts to win.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
-	if r.ConfPending && r.ConfInLog == 0 {
-		return false // unknown
-	}
-	return v.peerReport(sh, p, now).GetConfIndex() > max(r.ConfIndex, r.ConfInLog)
+	return v.peerReport(sh, p, now).GetConfIndex() > r.ConfIndex
 }
 
 // peerReport returns a peer's own report, or nil.

@@ -100,15 +100,14 @@ func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 		}
 		return r
 	}
-	left := is(running(1, 1, 0, 5), 9, 0, voter, 0)
+	left := is(running(1, 1, 0, 5), 8, outgoing, voter, 0)
 	left.State = pdpb.ReplicaState_REPLICA_STATE_REMOVED
 	silent := proto.CloneOf(left)
 	silent.Retired = true
+	further := is(proto.CloneOf(left), 9, 0, voter, 0)
 	pending, joint := is(running(1, 2, 0, 5), 7, voter, voter, voter), is(running(1, 2, 0, 5), 8, outgoing, voter, 0)
 	pending.ConfPending, joint.ConfPending = true, true
 	pending.ConfInLog = 8
-	untold := proto.CloneOf(pending)
-	untold.ConfInLog = 0
 	for name, c := range map[string]struct {
 		one, two, three *pdpb.ReplicaReport
 		away            bool // store 1 is silent, for a moment
@@ -116,6 +115,7 @@ func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 	}{
 		"who left gives its vote to who has not heard of it": {left, joint, nil, false, false},
 		"who left has lost its log":                          {silent, joint, nil, false, true},
+		"who left may have a longer log":                     {further, joint, nil, false, true},
 		"a newcomer's name died, and it remembers the voters before": {
 			is(running(1, 1, 0, 5), 8, outgoing, voter, 0), is(renamed(2), 7, voter, learner, 0), nil, false, true,
 		},
@@ -128,11 +128,9 @@ func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 		"the log of one that can stand is too short": {
 			is(running(1, 1, 0, 5), 8, outgoing, 0, voter), is(running(1, 2, 0, 5), 7, voter, voter, voter), renamed(3), false, true,
 		},
-		"its log may be long enough": {is(running(1, 1, 0, 5), 8, outgoing, 0, voter), pending, renamed(3), false, false},
-		"the change that waits in its log is an earlier one": {
-			is(running(1, 1, 0, 5), 9, outgoing, 0, voter), pending, renamed(3), false, true,
+		"its log has the later change, and may lack the entries after it": {
+			is(running(1, 1, 0, 5), 8, outgoing, 0, voter), pending, renamed(3), false, true,
 		},
-		"which change waits in its log is not told": {is(running(1, 1, 0, 5), 9, outgoing, 0, voter), untold, renamed(3), false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
