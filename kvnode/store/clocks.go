@@ -127,9 +127,13 @@ const transferEvery = 4
 func (w *worker) avoidLeadingIfSkewed(h *replicaHandle) {
 	skewed := w.store.skewed()
 	h.raft.SetIneligible(skewed)
-	if skewed && h.raft.Leads() && w.ticks >= h.nextTransferTick {
+	if !skewed || !h.raft.Leads() || w.ticks < h.nextTransferTick {
+		return
+	}
+	// Only a transfer that has begun counts. Raft forgets which followers are active once per election
+	// timeout, and attempts at a multiple of that could all fall on this moment.
+	if h.raft.Yield(w.store.inSync) {
 		h.nextTransferTick = w.ticks + uint64(transferEvery*w.store.config.Raft.ElectionTicks)
-		h.raft.Yield(w.store.inSync)
 		w.touch(h)
 	}
 }
