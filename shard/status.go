@@ -24,6 +24,7 @@ type Status struct {
 	// Changing: the log holds a change of the members that is not applied.
 	Changing bool
 	// ConfInLog is the index of the newest change that the log holds or held.
+	// Stores report it only for placement drivers of the releases 0.1 and 0.2.
 	ConfInLog uint64
 	// Removed: it has left the group. Retired: it does not even vote any more.
 	Removed, Retired bool

@@ -107,7 +107,6 @@ func TestAMovingShardIsSealedIfNoLeaderCanBeElected(t *testing.T) {
 	further := is(proto.CloneOf(left), 9, 0, voter, 0)
 	pending, joint := is(running(1, 2, 0, 5), 7, voter, voter, voter), is(running(1, 2, 0, 5), 8, outgoing, voter, 0)
 	pending.ConfPending, joint.ConfPending = true, true
-	pending.ConfInLog = 8
 	for name, c := range map[string]struct {
 		one, two, three *pdpb.ReplicaReport
 		away            bool // store 1 is silent, for a moment
