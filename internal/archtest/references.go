@@ -10,10 +10,11 @@ import (
 // (P-4) by number. The numbers stand in docs/internals/recovery.md, those of splits (S4)
 // in docs/internals/split.md, those of feature levels (L1) in docs/internals/levels.md, and those of transactions (T1) in
 // docs/internals/transaction-rules.md. The rules of watches (F1) are in docs/internals/watch.md,
-// those of transactions over shards (X1) in docs/internals/transactions.md. B numbers belong to backups.
+// those of transactions over shards (X1) in docs/internals/transactions.md. B numbers belong to backups,
+// and C numbers to docs/internals/collections.md.
 var (
-	reference  = regexp.MustCompile(`\b([BFRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
-	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BFRLSTX]\d+a?|P-\d+):`)
+	reference  = regexp.MustCompile(`\b([BCFRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
+	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BCFRLSTX]\d+a?|P-\d+):`)
 )
 
 // Numbers lists the rules and pitfalls that a page explains: those whose number

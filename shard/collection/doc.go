@@ -1,0 +1,19 @@
+// Package collection is the one implementation of Redis's hashes, sets, sorted sets, lists and
+// streams (C4, docs/internals/collections.md).
+//
+// Run executes an Op on the stored form of one key. It returns the reply and what to store, and
+// changes nothing itself. A shard's state machine runs the ops that write, a store's readers run the
+// others, and a router runs those of a script before it commits them. All get the same results,
+// because a reply depends on the elements and the op alone (C5). The package imports nothing else of
+// package shard.
+//
+// A change to any reply or stored byte needs a feature level (L3).
+//
+//	to change                          edit
+//	what an op does; to add an op      the layout in the file of its type
+//	what all ops share; their limits   run.go; limits.go
+//	how an op or a reply is encoded    op.go; reply.go and reply_builder.go
+//	the bytes of a head; of a node     head.go; package tree
+//	Dump and Load; their pieces        dump.go; piece.go
+//	how a command becomes an op        router/resp
+package collection

@@ -1,0 +1,76 @@
+package collection
+
+import "fmt"
+
+// The ops that work on a collection of any type.
+const (
+	// Dump returns the piece that begins at the offset Ints[0] as a bulk, or null if the key is absent.
+	Dump Code = 1
+	// Load adds the piece Args[0]. The piece at offset 0 replaces the key, whatever it holds. Until the
+	// last piece, the key refuses all other ops.
+	Load Code = 2
+)
+
+var dumpOps = []spec{
+	{code: Dump, name: "dump", does: reads, ints: 1, valid: validDump, run: dumpPiece},
+	{code: Load, name: "load", event: "restore", does: writes | grows, args: 1, run: loadPiece},
+}
+
+// DumpOp returns the op that reads the piece at an offset.
+func DumpOp(offset uint64) Op { return Op{Code: Dump, Ints: []int64{int64(offset)}} }
+
+// LoadOp returns the op that adds an encoded piece.
+func LoadOp(piece []byte) Op { return Op{Code: Load, Args: [][]byte{piece}} }
+
+func validDump(op *Op) error {
+	if op.Int(0) < 0 {
+		return invalid("the offset of a dump is out of range")
+	}
+	return nil
+}
+
+func dumpPiece(c *call, op *Op) error {
+	if !c.exists {
+		c.reply.Null()
+		return nil
+	}
+	p := Piece{Type: c.typ, Offset: uint64(op.Int(0)), Last: true}
+	layouts[c.typ].dump(c, p.Offset, func(e Element) bool {
+		p.Last = p.Last && p.Add(e)
+		return p.Last
+	})
+	c.reply.Bulk(AppendPiece(nil, &p))
+	return nil
+}
+
+// beginsLoad reports whether the op ignores what its key holds.
+func beginsLoad(op *Op) bool {
+	return op.Code == Load && parsePieceHeader(&decoder{rest: op.Arg(0)}).Offset == 0
+}
+
+func loadPiece(c *call, op *Op) error {
+	p, err := ParsePiece(op.Arg(0))
+	if err != nil {
+		return err
+	}
+	if p.Offset != c.loadedSoFar || c.exists && p.Type != c.typ {
+		return failed(fmt.Sprintf("ERR the key does not wait for a piece of a %s at offset %d: load it again from its first piece", p.Type, p.Offset))
+	}
+	c.typ = p.Type
+	l := layouts[c.typ]
+	for _, e := range p.Elements {
+		if err := l.load(c, e); err != nil {
+			return err
+		}
+	}
+	c.reply.OK()
+	if !p.Last {
+		c.loadedSoFar += uint64(len(p.Elements))
+		return nil
+	}
+	c.loadedSoFar = 0
+	if l.loaded != nil {
+		return l.loaded(c)
+	}
+	return nil
+}

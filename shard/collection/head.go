@@ -1,0 +1,104 @@
+package collection
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// ErrCorrupt marks stored bytes that no op has written.
+var ErrCorrupt = tree.ErrCorrupt
+
+// header is what the body of a head holds before the state of its tree (C1). It is encoded as uvarints:
+// loadedSoFar, the number of counters without the zeros at their end, and those counters.
+type header struct {
+	// loadedSoFar is the offset of the next piece while the key is being loaded, otherwise zero.
+	loadedSoFar uint64
+	// counters belong to the type.
+	counters [8]uint64
+}
+
+func (h *header) append(b []byte) []byte {
+	counters := h.counters[:]
+	for len(counters) > 0 && counters[len(counters)-1] == 0 {
+		counters = counters[:len(counters)-1]
+	}
+	b = binary.AppendUvarint(b, h.loadedSoFar)
+	b = binary.AppendUvarint(b, uint64(len(counters)))
+	for _, n := range counters {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func parseHeader(body []byte) (h header, treeState []byte, err error) {
+	d := decoder{rest: body}
+	h.loadedSoFar = d.number()
+	n := d.count()
+	for i := range min(n, len(h.counters)) {
+		h.counters[i] = d.number()
+	}
+	if d.failed || n > len(h.counters) || len(d.rest) == 0 {
+		return header{}, nil, fmt.Errorf("%w: a head of %d bytes is malformed", ErrCorrupt, len(body))
+	}
+	return h, d.rest, nil
+}
+
+// IsLoading reports whether a collection still waits for its last piece (C22).
+func IsLoading(body []byte) bool {
+	d := decoder{rest: body}
+	return d.number() != 0
+}
+
+// Children returns the nodes to which a head points. They become garbage when it is replaced (C8).
+func Children(body []byte) ([]uint64, error) {
+	var c call
+	if err := c.open(body, nil, &treeLimits); err != nil {
+		return nil, err
+	}
+	return c.tree.Children(), nil
+}
+
+// Len returns the number of elements of a collection.
+func Len(t Type, body []byte) (uint64, error) {
+	c, err := inspect(Stored{Type: t, Body: body})
+	if err != nil {
+		return 0, err
+	}
+	return c.size(), nil
+}
+
+// Check reads a whole collection, reports the number of each node, and tests all invariants.
+func Check(s Stored, visit func(number uint64)) error {
+	c, err := inspect(s)
+	if err != nil {
+		return err
+	}
+	return tree.Guard(func() error {
+		c.tree.Check(visit)
+		l := layouts[c.typ]
+		switch {
+		case c.loadedSoFar != 0:
+			return nil
+		case c.size() == 0 && !l.keepsEmpty:
+			return fmt.Errorf("%w: an empty %s is stored", ErrCorrupt, c.typ)
+		case l.check != nil:
+			return l.check(c)
+		}
+		return nil
+	})
+}
+
+// inspect opens a collection without limits on reads.
+func inspect(s Stored) (*call, error) {
+	if !s.Type.IsCollection() {
+		return nil, fmt.Errorf("%w: %s is no collection", ErrCorrupt, s.Type)
+	}
+	limits := treeLimits
+	limits.Reads = math.MaxInt
+	limits.VisitedBytes = math.MaxInt
+	c := &call{exists: true, typ: s.Type}
+	return c, c.open(s.Body, s.Nodes, &limits)
+}

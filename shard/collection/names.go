@@ -1,0 +1,71 @@
+package collection
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// Fields and members are ordered by a hash of their name (C3). The hash keeps separators short whatever
+// the names have in common, and it is a cursor that needs no state.
+const (
+	// nameHashBits fit into the numbers of Lua and JavaScript.
+	nameHashBits  = 52
+	nameHashBytes = 7
+	// oneStepElements is the largest collection that a scan returns whole, as Redis does.
+	oneStepElements = 128
+	// A step of a scan ends after so many bytes or entries, whatever its count.
+	maxStepBytes   = 1 << 20
+	maxStepEntries = 1 << 14
+)
+
+// nameKey returns the key of a name in the tree: the prefix, the hash of the name, and the name.
+func nameKey(prefix string, name []byte) []byte {
+	key := hashKey(prefix, hashOf(name)>>(64-nameHashBits), len(name))
+	return append(key, name...)
+}
+
+// nameOf is the inverse of nameKey.
+func nameOf(prefix string, key []byte) []byte { return key[len(prefix)+nameHashBytes:] }
+
+// hashKey returns the lowest key with a hash, with room for a name.
+func hashKey(prefix string, hash uint64, room int) []byte {
+	key := append(make([]byte, 0, len(prefix)+8+room), prefix...)
+	key = binary.BigEndian.AppendUint64(key, hash<<(64-nameHashBits))
+	return key[:len(prefix)+nameHashBytes]
+}
+
+func hashInKey(prefix string, key []byte) uint64 {
+	var b [8]byte
+	copy(b[:], key[len(prefix):len(prefix)+nameHashBytes])
+	return binary.BigEndian.Uint64(b[:]) >> (64 - nameHashBits)
+}
+
+// scanNames is one step of HSCAN, SSCAN or ZSCAN over total names. It visits about count entries from the
+// cursor on, and returns the next cursor, or zero at the end. A step ends only between two hashes.
+func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(tree.Entry)) (next uint64) {
+	if cursor >= 1<<nameHashBits {
+		return 0
+	}
+	if total <= oneStepElements {
+		count = total
+	}
+	count = min(max(count, 1), maxStepEntries)
+	from, _ := c.tree.Rank(hashKey(prefix, cursor, 0))
+	visited, size, last := uint64(0), 0, uint64(0)
+	for e := range c.tree.Ascend(from, c.tree.Len()) {
+		if !bytes.HasPrefix(e.Key, []byte(prefix)) {
+			break
+		}
+		hash := hashInKey(prefix, e.Key)
+		if (visited >= count || size >= maxStepBytes) && hash != last {
+			return hash
+		}
+		visit(e)
+		visited++
+		size += len(e.Key) + e.Size()
+		last = hash
+	}
+	return 0
+}

@@ -1,0 +1,125 @@
+package collection
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// Op is a parsed command on one key, without that key. The comment of each Code says what it takes.
+type Op struct {
+	Code  Code
+	Flags uint32
+	// Ints also holds floats; see FromFloat.
+	Ints []int64
+	Args [][]byte
+	// Time, in ms since 1970, is that of stream IDs and idle times. Zero stands for the shard's time.
+	Time uint64
+	// Seed decides the op's random choices.
+	Seed uint64
+}
+
+// maxTime keeps sums of times from overflowing.
+const maxTime = 1 << 62
+
+// FromFloat returns the form in which Op.Ints holds a float.
+func FromFloat(f float64) int64 { return int64(math.Float64bits(f)) }
+
+// Int returns one of Ints, or zero beyond their end.
+func (op *Op) Int(i int) int64 {
+	if i >= len(op.Ints) {
+		return 0
+	}
+	return op.Ints[i]
+}
+
+// Float returns one of Ints as a float.
+func (op *Op) Float(i int) float64 { return math.Float64frombits(uint64(op.Int(i))) }
+
+// Arg returns one of Args, or nil beyond their end.
+func (op *Op) Arg(i int) []byte {
+	if i >= len(op.Args) {
+		return nil
+	}
+	return op.Args[i]
+}
+
+// Has reports whether the op has any of the flags.
+func (op *Op) Has(flags uint32) bool { return op.Flags&flags != 0 }
+
+// Size is at least the length of the encoded op.
+func (op *Op) Size() int {
+	const header, argHeader = 48, 4
+	size := header + binary.MaxVarintLen64*len(op.Ints)
+	for _, arg := range op.Args {
+		size += argHeader + len(arg)
+	}
+	return size
+}
+
+// Validate returns a *Refusal if the op cannot run, whatever its key holds.
+func (op *Op) Validate() error {
+	s := &table[op.Code]
+	switch {
+	case s.run == nil:
+		return invalid("this release does not know %s", op.Code)
+	case len(op.Ints) < s.ints || len(op.Args) < s.args:
+		return invalid("%s lacks arguments", op.Code)
+	case op.Time > maxTime:
+		return invalid("the time of %s is out of range", op.Code)
+	}
+	if s.valid != nil {
+		if err := s.valid(op); err != nil {
+			return err
+		}
+	}
+	if op.Size() > MaxOp {
+		return tooLarge("the arguments have more than %d bytes; nothing was changed: send them in several commands", MaxOp)
+	}
+	return nil
+}
+
+// AppendOp encodes an op: its code, then as uvarints its flags, time and seed, its Ints with their
+// number, and its Args with their number and lengths.
+func AppendOp(b []byte, op *Op) []byte {
+	b = append(b, byte(op.Code))
+	b = binary.AppendUvarint(b, uint64(op.Flags))
+	b = binary.AppendUvarint(b, op.Time)
+	b = binary.AppendUvarint(b, op.Seed)
+	b = binary.AppendUvarint(b, uint64(len(op.Ints)))
+	for _, n := range op.Ints {
+		b = binary.AppendVarint(b, n)
+	}
+	return appendWords(b, op.Args)
+}
+
+// ParseOp decodes and validates an op. Its Args point into b. The error is a *Refusal.
+func ParseOp(b []byte) (Op, error) {
+	d := decoder{rest: b}
+	op := Op{Code: Code(d.byte())}
+	flags := d.number()
+	op.Flags = uint32(flags)
+	op.Time = d.number()
+	op.Seed = d.number()
+	if n := d.count(); n > 0 {
+		op.Ints = make([]int64, n)
+	}
+	for i := range op.Ints {
+		op.Ints[i] = d.signed()
+	}
+	op.Args = d.words()
+	if !d.done() || flags > math.MaxUint32 {
+		return Op{}, invalid("the op is malformed")
+	}
+	if err := op.Validate(); err != nil {
+		return Op{}, err
+	}
+	return op, nil
+}
+
+// CodeOf returns the code of an encoded op. That of an empty one is not Known.
+func CodeOf(encoded []byte) Code {
+	if len(encoded) == 0 {
+		return 0
+	}
+	return Code(encoded[0])
+}

@@ -1,0 +1,90 @@
+package collection
+
+import "encoding/binary"
+
+// Piece is a run of the elements of a collection, as Dump returns and Load takes them (C22). Backups
+// store pieces, so their form does not depend on the tree.
+type Piece struct {
+	Type Type
+	// Offset is the number of elements in the pieces before this one.
+	Offset   uint64
+	Last     bool
+	Elements []Element
+
+	bytes int // of the elements that Add has taken
+}
+
+// Element is a few words, with numbers in decimal: a hash's field and value, a set's member, a list's
+// value, or a sorted set's member and score. Those of a stream begin with a tag; see stream_dump.go.
+type Element [][]byte
+
+const (
+	// pieceBytes bounds a piece, unless it has only one element.
+	pieceBytes = 1 << 20
+	// maxPieceElements bounds the nodes that one Load rewrites, and so how long other writes wait for it.
+	maxPieceElements = 2048
+)
+
+// Add appends an element, or returns false if the piece is full. An empty piece is never full.
+func (p *Piece) Add(e Element) bool {
+	size := 0
+	for _, word := range e {
+		size += binary.MaxVarintLen32 + len(word)
+	}
+	if len(p.Elements) > 0 && (len(p.Elements) >= maxPieceElements || p.bytes+size > pieceBytes) {
+		return false
+	}
+	p.Elements = append(p.Elements, e)
+	p.bytes += size
+	return true
+}
+
+// AppendPiece encodes a piece: a byte for its type, one that is 1 in the last piece, and as uvarints its
+// offset and the number of elements. Each element has the number of its words, and each word its length.
+func AppendPiece(b []byte, p *Piece) []byte {
+	last := byte(0)
+	if p.Last {
+		last = 1
+	}
+	b = append(b, byte(p.Type), last)
+	b = binary.AppendUvarint(b, p.Offset)
+	b = binary.AppendUvarint(b, uint64(len(p.Elements)))
+	for _, e := range p.Elements {
+		b = appendWords(b, e)
+	}
+	return b
+}
+
+// ParsePiece decodes a piece, whose words point into b. The error is a *Refusal.
+func ParsePiece(b []byte) (Piece, error) {
+	d := decoder{rest: b}
+	p := parsePieceHeader(&d)
+	n := d.count()
+	if n > maxPieceElements {
+		return Piece{}, tooLarge("a piece has %d elements, and the limit is %d: split it", n, maxPieceElements)
+	}
+	p.Elements = make([]Element, n)
+	for i := range p.Elements {
+		p.Elements[i] = d.words()
+	}
+	switch {
+	case !d.done():
+		return Piece{}, invalid("the piece is malformed")
+	case !p.Type.IsCollection():
+		return Piece{}, invalid("the piece is of %s, which is no collection of this release", p.Type)
+	case n == 0 && !p.Last:
+		return Piece{}, invalid("only the last piece may be empty")
+	}
+	return p, nil
+}
+
+func parsePieceHeader(d *decoder) Piece {
+	p := Piece{Type: Type(d.byte())}
+	last := d.byte()
+	p.Last = last == 1
+	p.Offset = d.number()
+	if last > 1 {
+		d.fail()
+	}
+	return p
+}

@@ -1,0 +1,52 @@
+package collection
+
+import "fmt"
+
+// Reason says why an op was refused.
+type Reason uint8
+
+const (
+	// WrongType means that the key holds another type.
+	WrongType Reason = iota + 1
+	// TooLarge means that the op, its work or its reply exceeds a limit.
+	TooLarge
+	// Invalid means that the op is malformed, whatever the key holds.
+	Invalid
+	// Loading means that the key has not received its last piece (C22).
+	Loading
+	// Failed is an error that Redis has too, such as an index out of range.
+	Failed
+)
+
+// Refusal is the error of an op that changes nothing.
+type Refusal struct {
+	Reason Reason
+	// Text is the error reply of the Redis protocol. It begins with a word in capitals.
+	Text string
+}
+
+func (r *Refusal) Error() string { return r.Text }
+
+// WrongTypeText is Redis's error for a command on a key of another type.
+const WrongTypeText = "WRONGTYPE Operation against a key holding the wrong kind of value"
+
+var (
+	errWrongType = &Refusal{WrongType, WrongTypeText}
+	errLoading   = &Refusal{Loading, "ERR this key is being restored or imported: wait until that has finished, or delete the key"}
+
+	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: "+
+		"ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN", MaxReply)
+	errTooMuchWork = tooLarge("the command would read more than %d records or %d bytes of the collection; nothing was changed: "+
+		"ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN", MaxNodes, MaxVisited)
+)
+
+// failed takes the whole text, because Redis's errors begin with various words.
+func failed(text string) error { return &Refusal{Failed, text} }
+
+func invalid(format string, args ...any) error {
+	return &Refusal{Invalid, "ERR " + fmt.Sprintf(format, args...)}
+}
+
+func tooLarge(format string, args ...any) error {
+	return &Refusal{TooLarge, "ERR " + fmt.Sprintf(format, args...)}
+}

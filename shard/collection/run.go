@@ -1,0 +1,149 @@
+package collection
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// Nodes reads the nodes of one collection. A missing node is an error.
+type Nodes = tree.Nodes
+
+// Stored is what a key holds when an op begins.
+type Stored struct {
+	// Exists is false if the key is absent or has expired.
+	Exists bool
+	Type   Type
+	// Body is the part of a head that belongs to this package.
+	Body  []byte
+	Nodes Nodes
+	// Now is the shard's time in ms since 1970, for an op without one.
+	Now uint64
+}
+
+// Effect is what an op does to its key.
+type Effect uint8
+
+const (
+	// Unchanged means that there is nothing to store.
+	Unchanged Effect = iota
+	// Updated means a new body, and maybe new nodes, for the same collection.
+	Updated
+	// Created means a new collection without an expiry. It replaces whatever the key held.
+	Created
+	// Deleted means that the last element is gone. The caller deletes the key as it was before the op.
+	Deleted
+)
+
+// Result is the outcome of an op.
+type Result struct {
+	// Reply is an error value if the op was refused.
+	Reply   Reply
+	Refused Reason
+	Effect  Effect
+	// Type, Body and Changes are set for Updated and Created. They may point into the op.
+	Type Type
+	Body []byte
+	tree.Changes
+	// Visited counts the bytes that the op has read and decoded, even if it was refused.
+	Visited int
+}
+
+// Run executes an op. The error is one of s.Nodes, unchanged, or wraps ErrCorrupt.
+func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
+
+// call is the state of one op. Nothing of it outlasts a refusal.
+type call struct {
+	// tree is empty if the key is absent.
+	tree   *tree.Tree
+	exists bool
+	typ    Type
+	header
+	// now is the op's time.
+	now   uint64
+	seed  uint64
+	reply Builder
+}
+
+func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
+	if err := op.Validate(); err != nil {
+		return refused(err, 0)
+	}
+	spec := &table[op.Code]
+	c := &call{exists: s.Exists && !beginsLoad(op), typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
+	c.reply.bounded = true
+	var err error
+	switch {
+	case !c.exists:
+		c.tree, err = tree.Open(nil, nil, limits)
+	case !spec.accepts(s.Type):
+		err = errWrongType
+	case op.Code != Load && IsLoading(s.Body):
+		err = errLoading
+	default:
+		c.typ = s.Type
+		err = c.open(s.Body, s.Nodes, limits)
+	}
+	if err != nil {
+		return refused(err, 0)
+	}
+	before := c.header
+	if err := tree.Guard(func() error { return spec.run(c, op) }); err != nil {
+		return refused(err, c.tree.Visited())
+	}
+	result := Result{Reply: c.reply.Reply(), Visited: c.tree.Visited()}
+	if c.tree.Changed() || c.header != before || op.Code == Load {
+		c.commit(&result, s.Exists)
+	}
+	return result, nil
+}
+
+func (c *call) open(body []byte, nodes Nodes, limits *tree.Limits) error {
+	h, state, err := parseHeader(body)
+	if err != nil {
+		return err
+	}
+	c.header = h
+	c.tree, err = tree.Open(state, nodes, limits)
+	return err
+}
+
+// commit completes the result of an op that has written something.
+func (c *call) commit(result *Result, keyExists bool) {
+	if c.size() == 0 && !layouts[c.typ].keepsEmpty {
+		if keyExists {
+			result.Effect = Deleted
+		}
+		return
+	}
+	result.Effect = Created
+	if c.exists {
+		result.Effect = Updated
+	}
+	var space [96]byte
+	result.Type = c.typ
+	result.Body, result.Changes = c.tree.Commit(c.header.append(space[:0]))
+}
+
+// size is the number of elements.
+func (c *call) size() uint64 {
+	if size := layouts[c.typ].size; size != nil {
+		return size(c)
+	}
+	return c.tree.Len()
+}
+
+// refused turns a refusal into a result, and returns any other error.
+func refused(err error, visited int) (Result, error) {
+	if errors.Is(err, tree.ErrTooMuch) {
+		err = errTooMuchWork
+	}
+	refusal, ok := errors.AsType[*Refusal](err)
+	if !ok {
+		return Result{}, err
+	}
+	var b Builder
+	b.Error(refusal.Text)
+	return Result{Reply: b.Reply(), Refused: refusal.Reason, Visited: visited}, nil
+}

@@ -1,0 +1,3 @@
+package collection
+
+var setLayout = layout{}

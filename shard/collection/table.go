@@ -1,0 +1,134 @@
+package collection
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Type is what a key holds. The numbers are stored.
+type Type uint8
+
+// The types. A string is no collection.
+const (
+	String Type = iota
+	Hash
+	Set
+	SortedSet
+	List
+	Stream
+)
+
+var typeNames = [...]string{String: "string", Hash: "hash", Set: "set", SortedSet: "zset", List: "list", Stream: "stream"}
+
+// String returns the reply of TYPE.
+func (t Type) String() string {
+	if int(t) >= len(typeNames) {
+		return fmt.Sprintf("type %d", t)
+	}
+	return typeNames[t]
+}
+
+// TypeNamed is the inverse of Type.String.
+func TypeNamed(name string) (Type, bool) {
+	i := slices.Index(typeNames[:], name)
+	return Type(max(i, 0)), i >= 0
+}
+
+// IsCollection reports whether the type is a known one other than String.
+func (t Type) IsCollection() bool { return t != String && int(t) < len(typeNames) }
+
+// layout is the implementation of one type: how it keeps its elements in a tree (C3).
+type layout struct {
+	ops []spec
+	// size returns the number of elements, without reading a node. If nil, it is the tree's length.
+	size func(c *call) uint64
+	// keepsEmpty is set if the key stays without elements.
+	keepsEmpty bool
+	// dump passes the elements to add, from the one with the given number on, until add returns false.
+	dump func(c *call, from uint64, add func(Element) bool)
+	// load adds an element that any client may have sent. loaded, if set, runs after the last one.
+	load   func(c *call, e Element) error
+	loaded func(c *call) error
+	// check, if set, tests the invariants of the type.
+	check func(c *call) error
+}
+
+var layouts = [...]*layout{Hash: &hashLayout, Set: &setLayout, SortedSet: &sortedSetLayout, List: &listLayout, Stream: &streamLayout}
+
+// Code says what an op does. The numbers are stored. Those below 16 work on any type, hashes have 16
+// to 47, sets 48 to 79, lists 80 to 111, sorted sets 112 to 159, and streams 160 to 207.
+type Code uint8
+
+// spec is one row of the table of ops.
+type spec struct {
+	code  Code
+	name  string
+	event string // of Redis's keyspace events, if the op writes
+	does  actions
+	// also lists further types on which an op that only reads works.
+	also []Type
+	// ints and args are the fewest that the op needs. valid, if set, checks the rest.
+	ints, args int
+	valid      func(op *Op) error
+	// run writes exactly one value to the reply, or returns a *Refusal.
+	run func(c *call, op *Op) error
+
+	typ Type // set by newTable; String if the op works on all collections
+}
+
+// actions decide the rights that an op needs, and whether a full disk or quota refuses it (C24).
+type actions uint8
+
+const (
+	reads  actions = 1 << iota // the reply holds stored data
+	writes                     // it may change the key
+	grows                      // it may add data
+)
+
+var table = newTable()
+
+func newTable() (t [256]spec) {
+	add := func(typ Type, specs []spec) {
+		for _, s := range specs {
+			if t[s.code].run != nil {
+				panic("two ops have the code of " + s.name)
+			}
+			s.typ = typ
+			t[s.code] = s
+		}
+	}
+	add(String, dumpOps)
+	for typ := Hash; typ.IsCollection(); typ++ {
+		add(typ, layouts[typ].ops)
+	}
+	return t
+}
+
+func (s *spec) accepts(t Type) bool {
+	return t.IsCollection() && (s.typ == String || s.typ == t || slices.Contains(s.also, t))
+}
+
+// Known reports whether this build has the op.
+func (c Code) Known() bool { return table[c].run != nil }
+
+// Reads reports whether the op returns stored data, and so needs the right to read.
+func (c Code) Reads() bool { return table[c].does&reads != 0 }
+
+// Writes reports whether the op may change its key.
+func (c Code) Writes() bool { return table[c].does&writes != 0 }
+
+// Grows reports whether the op may add data.
+func (c Code) Grows() bool { return table[c].does&grows != 0 }
+
+// Type returns the type of the op's key, or String if it works on all collections.
+func (c Code) Type() Type { return table[c].typ }
+
+// Event returns the name of the op's keyspace event.
+func (c Code) Event() string { return table[c].event }
+
+func (c Code) String() string {
+	if !c.Known() {
+		return fmt.Sprintf("op %d", uint8(c))
+	}
+	return table[c].name
+}

@@ -1,0 +1,129 @@
+package tree
+
+import "slices"
+
+const (
+	// entryBytes is added to the key and value of each entry. It stands for lengths and numbers, and it
+	// bounds the entries of a node.
+	entryBytes = 8
+	// minSplitEntries leaves two entries in each half, so that long keys cannot make a tree deep.
+	minSplitEntries = 4
+)
+
+func (e *entry) size() int { return entryBytes + len(e.key) + len(e.value) }
+
+func (n *node) size() int {
+	size := 0
+	for i := range n.entries {
+		size += n.entries[i].size()
+	}
+	return size
+}
+
+func (n *node) exceeds(bytes int) bool { return len(n.entries) >= minSplitEntries && n.size() > bytes }
+
+// balanceRoot adds or removes levels after a change.
+func (t *Tree) balanceRoot() {
+	for t.root.inner && len(t.root.entries) < 2 {
+		t.removeLevel()
+	}
+	if !t.root.inner && t.root.size() > t.limits.RootLeafBytes {
+		for i := range t.root.entries {
+			t.moveOut(&t.root.entries[i])
+		}
+	}
+	for t.root.exceeds(t.rootLimit()) {
+		t.addLevel()
+	}
+	// Every change counts as one of the root, whose record stands for the whole tree.
+	t.root.dirty = true
+}
+
+func (t *Tree) rootLimit() int {
+	if t.root.inner {
+		return t.limits.NodeBytes
+	}
+	return t.limits.RootLeafBytes
+}
+
+func (t *Tree) removeLevel() {
+	if len(t.root.entries) == 0 {
+		t.root = &node{}
+		return
+	}
+	only := &t.root.entries[0]
+	t.root = t.child(only)
+	t.free(only)
+}
+
+func (t *Tree) addLevel() {
+	old := t.root
+	old.stored = false
+	old.dirty = true
+	t.root = &node{inner: true, entries: []entry{{number: t.newNumber(), count: old.count(), child: old}}}
+	t.split(t.root, 0)
+}
+
+// split halves a child, which must be in memory, until no part is too large.
+func (t *Tree) split(parent *node, i int) {
+	left := parent.entries[i].child
+	if !left.exceeds(t.limits.NodeBytes) {
+		return
+	}
+	middle := left.middle()
+	right := &node{inner: left.inner, entries: slices.Clone(left.entries[middle:]), dirty: true}
+	left.entries = left.entries[:middle]
+	left.dirty = true
+
+	separator := right.entries[0].key
+	if right.inner {
+		right.entries[0].key = nil
+	} else {
+		separator = shortestAbove(left.entries[middle-1].key, separator)
+	}
+	parent.entries[i].count = left.count()
+	parent.entries = slices.Insert(parent.entries, i+1, entry{key: separator, number: t.newNumber(), count: right.count(), child: right})
+	parent.dirty = true
+	t.split(parent, i+1)
+	t.split(parent, i)
+}
+
+// middle returns the index at which the second half of the node's bytes begins.
+func (n *node) middle() int {
+	i := 0
+	for rest := n.size() / 2; rest > 0; i++ {
+		rest -= n.entries[i].size()
+	}
+	return min(max(i, minSplitEntries/2), len(n.entries)-minSplitEntries/2)
+}
+
+// shortestAbove returns the shortest prefix of high that is above low. It is empty in a list.
+func shortestAbove(low, high []byte) []byte {
+	same := 0
+	for same < len(low) && same < len(high) && low[same] == high[same] {
+		same++
+	}
+	return high[:min(same+1, len(high))]
+}
+
+// join merges a child that is too small with a neighbour, and returns the child's index afterwards.
+func (t *Tree) join(parent *node, i int) int {
+	if len(parent.entries) < 2 || t.child(&parent.entries[i]).size() >= t.limits.NodeBytes/4 {
+		return i
+	}
+	i = min(i, len(parent.entries)-2)
+	first, second := &parent.entries[i], &parent.entries[i+1]
+	left, right := t.child(first), t.child(second)
+	if left.inner != right.inner {
+		Abort(corrupt("nodes %d and %d are neighbours of different heights", first.number, second.number))
+	}
+	if right.inner {
+		right.entries[0].key = second.key
+	}
+	left.entries = append(left.entries, right.entries...)
+	left.dirty = true
+	first.count += second.count
+	t.free(second)
+	parent.entries = slices.Delete(parent.entries, i+1, i+2)
+	return i
+}

@@ -1,0 +1,69 @@
+package tree
+
+import "bytes"
+
+// Check reads every node of a tree that has not changed, and reports its number. It aborts if a count,
+// a height or the order of keys is wrong.
+func (t *Tree) Check(visit func(number uint64)) {
+	c := checker{tree: t, visit: visit, leafDepth: -1}
+	c.node(t.root, 0)
+}
+
+type checker struct {
+	tree      *Tree
+	visit     func(number uint64)
+	leafDepth int
+	// last is the last key or separator so far.
+	last          []byte
+	lastSeparates bool
+}
+
+func (c *checker) node(n *node, depth int) {
+	if !n.inner {
+		c.leaf(n, depth)
+		return
+	}
+	for i := range n.entries {
+		e := &n.entries[i]
+		if i > 0 {
+			c.order(e.key, true)
+		}
+		c.number(e.number)
+		c.node(c.tree.decode(e), depth+1)
+	}
+}
+
+func (c *checker) leaf(n *node, depth int) {
+	if c.leafDepth >= 0 && depth != c.leafDepth {
+		Abort(corrupt("leaves are at the depths %d and %d", c.leafDepth, depth))
+	}
+	c.leafDepth = depth
+	for i := range n.entries {
+		e := &n.entries[i]
+		c.order(e.key, false)
+		if e.number == 0 {
+			continue
+		}
+		c.number(e.number)
+		if !bytes.HasPrefix(c.tree.export(e).Value(), e.value) {
+			Abort(corrupt("value %d does not begin as its leaf says", e.number))
+		}
+	}
+}
+
+func (c *checker) number(number uint64) {
+	if number>>1 > c.tree.numbered {
+		Abort(corrupt("node %d has a number that the tree has not given yet", number))
+	}
+	c.visit(number)
+}
+
+// order requires keys to rise. A key may equal the separator before it, and all keys of a list are empty.
+func (c *checker) order(key []byte, separates bool) {
+	order := bytes.Compare(key, c.last)
+	if order < 0 || order == 0 && len(key) > 0 && !c.lastSeparates {
+		Abort(corrupt("key %q follows %q", key, c.last))
+	}
+	c.last = key
+	c.lastSeparates = separates
+}

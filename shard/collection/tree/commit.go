@@ -1,0 +1,77 @@
+package tree
+
+import "encoding/binary"
+
+// Node is a node to store.
+type Node struct {
+	Number uint64
+	Data   []byte
+}
+
+// Changes is what an operation has done to the stored nodes. No number occurs twice.
+type Changes struct {
+	Written []Node
+	// Freed nodes are deleted. Their children have moved, or are listed too.
+	Freed []uint64
+	// Garbage nodes are unreachable, and so is everything below them.
+	Garbage []uint64
+}
+
+// Changed reports whether the operation has written or removed an entry.
+func (t *Tree) Changed() bool { return t.root.dirty }
+
+// Commit ends the operation. It returns the prefix followed by the tree's new state, in a new slice.
+func (t *Tree) Commit(prefix []byte) ([]byte, Changes) {
+	state := make([]byte, 0, len(prefix)+binary.MaxVarintLen64+t.root.encodedSize())
+	state = append(state, prefix...)
+	state = binary.AppendUvarint(state, t.numbered)
+	state = appendNode(state, t.root)
+	return state, Changes{Written: appendDirty(nil, t.root), Freed: t.freed, Garbage: t.garbage}
+}
+
+// appendDirty appends the changed nodes below a node.
+func appendDirty(written []Node, parent *node) []Node {
+	for i := range parent.entries {
+		e := &parent.entries[i]
+		if e.child == nil {
+			continue
+		}
+		written = appendDirty(written, e.child)
+		switch {
+		case !e.child.dirty:
+		case IsValue(e.number):
+			written = append(written, Node{e.number, e.child.value})
+		default:
+			written = append(written, Node{e.number, appendNode(make([]byte, 0, e.child.encodedSize()), e.child)})
+		}
+	}
+	return written
+}
+
+// valueBit is set in the numbers of large values.
+const valueBit = 1
+
+// IsValue reports whether a node is a large value. It has no children, so it can be deleted unread.
+func IsValue(number uint64) bool { return number&valueBit != 0 }
+
+// Children returns the numbers of the nodes to which a stored node points. It must not be a large value.
+func Children(data []byte) ([]uint64, error) {
+	n, err := parseNode(data)
+	if err != nil {
+		return nil, err
+	}
+	return n.children(), nil
+}
+
+// Children returns the numbers of the nodes to which the root points.
+func (t *Tree) Children() []uint64 { return t.root.children() }
+
+func (n *node) children() []uint64 {
+	var numbers []uint64
+	for i := range n.entries {
+		if number := n.entries[i].number; number != 0 {
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
+}

@@ -1,0 +1,192 @@
+package tree
+
+import (
+	"bytes"
+	"iter"
+	"sort"
+)
+
+// Entry is a key with its value.
+type Entry struct {
+	Key []byte
+
+	tree *Tree
+	held entry
+}
+
+// prefixBytes of a large value stay in its leaf.
+const prefixBytes = 16
+
+// Value returns the value. A large one takes a read.
+func (e Entry) Value() []byte {
+	switch {
+	case e.held.number == 0:
+		return e.held.value
+	case e.held.child != nil:
+		return e.held.child.value
+	}
+	value := e.tree.read(e.held.number)
+	if uint64(len(value)) != e.held.count {
+		Abort(corrupt("value %d has %d bytes, and its leaf says %d", e.held.number, len(value), e.held.count))
+	}
+	return value
+}
+
+// Size is the length of the value. It takes no read.
+func (e Entry) Size() int {
+	if e.held.number == 0 {
+		return len(e.held.value)
+	}
+	return int(e.held.count)
+}
+
+// Prefix returns the value, or at least its first 16 bytes. It takes no read.
+func (e Entry) Prefix() []byte { return e.held.value }
+
+func (t *Tree) export(e *entry) Entry { return Entry{Key: e.key, tree: t, held: *e} }
+
+// Get returns the entry of a key.
+func (t *Tree) Get(key []byte) (Entry, bool) {
+	n := t.root
+	for n.inner {
+		n = t.child(&n.entries[n.childOfKey(key)])
+	}
+	i, found := n.search(key)
+	if !found {
+		return Entry{}, false
+	}
+	return t.export(&n.entries[i]), true
+}
+
+// Rank returns how many entries are below a key, and whether the key itself has one.
+func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
+	n := t.root
+	for n.inner {
+		i := n.childOfKey(key)
+		for j := range i {
+			rank += n.entries[j].count
+		}
+		n = t.child(&n.entries[i])
+	}
+	i, found := n.search(key)
+	return rank + uint64(i), found
+}
+
+// At returns the entry with a rank, which must be below Len.
+func (t *Tree) At(rank uint64) Entry {
+	n := t.root
+	for n.inner {
+		var i int
+		i, rank = n.childOfRank(rank)
+		n = t.child(&n.entries[i])
+	}
+	return t.export(&n.entries[rank])
+}
+
+// Ascend yields the entries whose ranks are at least from and below to. The tree must not change
+// during the loop.
+func (t *Tree) Ascend(from, to uint64) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		w := walk{tree: t, from: from, to: to}
+		w.forward(t.root, 0, yield)
+	}
+}
+
+// Descend yields the same entries as Ascend, the last one first.
+func (t *Tree) Descend(from, to uint64) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		w := walk{tree: t, from: from, to: to}
+		w.backward(t.root, t.Len(), yield)
+	}
+}
+
+// walk is one loop over a range of ranks.
+type walk struct {
+	tree     *Tree
+	from, to uint64
+	// begun is set after the first entry. Only the path to that entry stays in memory, because an
+	// operation often removes what it has found there. The other nodes are decoded and dropped.
+	begun bool
+}
+
+// forward walks a node whose first element has the rank start. It returns false at the end of the loop.
+func (w *walk) forward(n *node, start uint64, yield func(Entry) bool) bool {
+	for i := range n.entries {
+		e := &n.entries[i]
+		end := start + n.elementsOf(e)
+		switch {
+		case start >= w.to:
+			return false
+		case end <= w.from:
+		case n.inner:
+			if !w.forward(w.child(e), start, yield) {
+				return false
+			}
+		case !w.yield(e, yield):
+			return false
+		}
+		start = end
+	}
+	return true
+}
+
+// backward walks a node whose elements have ranks below end.
+func (w *walk) backward(n *node, end uint64, yield func(Entry) bool) bool {
+	for i := len(n.entries) - 1; i >= 0; i-- {
+		e := &n.entries[i]
+		start := end - n.elementsOf(e)
+		switch {
+		case end <= w.from:
+			return false
+		case start >= w.to:
+		case n.inner:
+			if !w.backward(w.child(e), end, yield) {
+				return false
+			}
+		case !w.yield(e, yield):
+			return false
+		}
+		end = start
+	}
+	return true
+}
+
+func (w *walk) child(e *entry) *node {
+	if w.begun && e.child == nil {
+		return w.tree.decode(e)
+	}
+	return w.tree.child(e)
+}
+
+func (w *walk) yield(e *entry, yield func(Entry) bool) bool {
+	w.begun = true
+	return yield(w.tree.export(e))
+}
+
+func (n *node) elementsOf(e *entry) uint64 {
+	if n.inner {
+		return e.count
+	}
+	return 1
+}
+
+// search returns the index of the first entry of a leaf that is not below the key.
+func (n *node) search(key []byte) (int, bool) {
+	return sort.Find(len(n.entries), func(i int) int { return bytes.Compare(key, n.entries[i].key) })
+}
+
+// childOfKey returns the index of the child to which a key belongs.
+func (n *node) childOfKey(key []byte) int {
+	return sort.Search(len(n.entries)-1, func(i int) bool { return bytes.Compare(n.entries[i+1].key, key) > 0 })
+}
+
+// childOfRank returns the index of the child that has a rank, and the rank within it. The rank after
+// the last element belongs to the last child.
+func (n *node) childOfRank(rank uint64) (int, uint64) {
+	i := 0
+	for i < len(n.entries)-1 && rank >= n.entries[i].count {
+		rank -= n.entries[i].count
+		i++
+	}
+	return i, rank
+}

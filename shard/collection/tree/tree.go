@@ -1,0 +1,178 @@
+// Package tree is the B+tree in which a collection keeps its elements (C2). It imports nothing of
+// the project.
+//
+// The bytes of nodes, and the points at which nodes split and join, belong to a feature level:
+// replicas compare them (C5).
+//
+//	to change                               edit
+//	lookups and walks                       read.go
+//	insertions and removals                 write.go
+//	when nodes split and join               balance.go
+//	the bytes of a node                     format.go
+//	what a caller stores after an operation commit.go
+package tree
+
+import "errors"
+
+// Nodes reads the stored nodes of one tree. The bytes that it returns must never change.
+type Nodes interface {
+	Node(number uint64) ([]byte, error)
+}
+
+// Limits are the sizes of nodes, and the bounds of one operation.
+type Limits struct {
+	// A node splits above NodeBytes if it has four entries, and joins a neighbour below a quarter.
+	NodeBytes int
+	// RootLeafBytes replaces NodeBytes while the root is the only leaf.
+	RootLeafBytes int
+	// A value above InlineBytes is a node of its own, once the tree has outgrown its root.
+	InlineBytes int
+	// Reads and VisitedBytes bound what one Tree takes from Nodes, and so its time and memory.
+	Reads, VisitedBytes int
+}
+
+var (
+	// ErrTooMuch ends an operation that exceeds Limits.Reads or Limits.VisitedBytes.
+	ErrTooMuch = errors.New("the operation reads too many nodes")
+	// ErrCorrupt marks stored bytes that no Tree has written.
+	ErrCorrupt = errors.New("corrupt collection")
+)
+
+// Tree is a stored tree as one operation sees and changes it. It is not safe for concurrent use.
+//
+// A tree maps ordered keys to values, and also finds an entry by its rank, because an inner node
+// knows how many entries lie below each child. A list uses ranks alone: all its keys are empty.
+// The root is part of the tree's state, which the caller stores, so a small tree has no nodes.
+//
+// An operation opens the state, calls the methods that it needs, and commits. Nodes are read on
+// first use and changed in memory only, so an operation that fails has nothing to undo. A node
+// keeps its number while it exists, and no number is used twice.
+//
+// The methods return no errors. A failed read ends the whole operation, which therefore runs
+// inside Guard. The tree keeps the slices that it is given, and those that it returns are read-only.
+type Tree struct {
+	nodes  Nodes
+	limits *Limits
+	root   *node
+	// numbered counts the nodes that the tree has ever had.
+	numbered uint64
+
+	reads, visited int
+	freed, garbage []uint64
+}
+
+// node is a leaf, an inner node or a large value, decoded.
+type node struct {
+	inner   bool
+	entries []entry
+	value   []byte // of a large value, which has no entries
+	stored  bool   // it was read from Nodes
+	dirty   bool
+}
+
+// entry is an element of a leaf, or a child of an inner node.
+type entry struct {
+	// key of a child is at most its first key, and above all keys of the children before it. The
+	// first child has none.
+	key []byte
+	// value is only the beginning of a large value.
+	value []byte
+	// number is that of the child or the large value, otherwise zero.
+	number uint64
+	// count is the number of elements below the child, or the length of the large value.
+	count uint64
+	// child is set once the node with that number is in memory.
+	child *node
+}
+
+// entryMemory is about what a decoded entry takes.
+const entryMemory = 72
+
+// Open starts an operation on the state that Commit has returned. An empty state is an empty tree.
+func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
+	numbered, root, err := parseState(state)
+	if err != nil {
+		return nil, err
+	}
+	return &Tree{nodes: nodes, limits: limits, root: root, numbered: numbered}, nil
+}
+
+// aborted is the value of the panic that ends an operation.
+type aborted struct{ err error }
+
+// Guard runs an operation. It returns the operation's error, or the one with which it was aborted.
+func Guard(operation func() error) (err error) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case aborted:
+			err = r.err
+		default:
+			panic(r)
+		}
+	}()
+	return operation()
+}
+
+// Abort ends the operation that Guard is running.
+func Abort(err error) { panic(aborted{err}) }
+
+// Len is the number of entries.
+func (t *Tree) Len() uint64 { return t.root.count() }
+
+// Visited is the number of bytes that the operation has read and decoded. It does not depend on
+// what Nodes has cached.
+func (t *Tree) Visited() int { return t.visited }
+
+// child returns the child of an inner node's entry, and keeps it in memory.
+func (t *Tree) child(e *entry) *node {
+	if e.child == nil {
+		e.child = t.decode(e)
+		t.visit(entryMemory * len(e.child.entries))
+	}
+	return e.child
+}
+
+func (t *Tree) decode(e *entry) *node {
+	n, err := parseNode(t.read(e.number))
+	if err != nil {
+		Abort(err)
+	}
+	if n.count() != e.count {
+		Abort(corrupt("node %d has %d elements, and its parent says %d", e.number, n.count(), e.count))
+	}
+	n.stored = true
+	return n
+}
+
+func (t *Tree) read(number uint64) []byte {
+	t.reads++
+	if t.reads > t.limits.Reads {
+		Abort(ErrTooMuch)
+	}
+	data, err := t.nodes.Node(number)
+	if err != nil {
+		Abort(err)
+	}
+	t.visit(len(data))
+	return data
+}
+
+func (t *Tree) visit(bytes int) {
+	t.visited += bytes
+	if t.visited > t.limits.VisitedBytes {
+		Abort(ErrTooMuch)
+	}
+}
+
+// count is the number of elements in and below the node.
+func (n *node) count() uint64 {
+	if !n.inner {
+		return uint64(len(n.entries))
+	}
+	sum := uint64(0)
+	for i := range n.entries {
+		sum += n.entries[i].count
+	}
+	return sum
+}

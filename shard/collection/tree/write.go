@@ -1,0 +1,173 @@
+package tree
+
+import "slices"
+
+// Put sets the value of a key, and reports whether it had one.
+func (t *Tree) Put(key, value []byte) (replaced bool) {
+	inserted := t.write(t.root, place{byKey: true, key: key}, value)
+	t.balanceRoot()
+	return !inserted
+}
+
+// InsertAt inserts a value without a key at a rank, which must be at most Len.
+func (t *Tree) InsertAt(rank uint64, value []byte) {
+	t.write(t.root, place{rank: rank, insert: true}, value)
+	t.balanceRoot()
+}
+
+// SetAt replaces the value of the entry with a rank, which must be below Len.
+func (t *Tree) SetAt(rank uint64, value []byte) {
+	t.write(t.root, place{rank: rank}, value)
+	t.balanceRoot()
+}
+
+// place says where a value is written.
+type place struct {
+	byKey  bool
+	key    []byte
+	rank   uint64
+	insert bool // at the rank, instead of replacing a value
+}
+
+// write stores a value in or below a node, and reports whether that has added an entry. It may leave
+// the node too large.
+func (t *Tree) write(n *node, at place, value []byte) (inserted bool) {
+	if !n.inner {
+		return t.writeLeaf(n, at, value)
+	}
+	var i int
+	if at.byKey {
+		i = n.childOfKey(at.key)
+	} else {
+		i, at.rank = n.childOfRank(at.rank)
+	}
+	inserted = t.write(t.child(&n.entries[i]), at, value)
+	if inserted {
+		n.entries[i].count++
+		n.dirty = true
+	}
+	t.split(n, i)
+	return inserted
+}
+
+func (t *Tree) writeLeaf(n *node, at place, value []byte) (inserted bool) {
+	i, exists := int(at.rank), !at.insert
+	if at.byKey {
+		i, exists = n.search(at.key)
+	}
+	if !exists {
+		n.entries = slices.Insert(n.entries, i, entry{key: at.key})
+	}
+	e := &n.entries[i]
+	t.dropValue(e)
+	*e = entry{key: e.key, value: value}
+	if t.numbered > 0 {
+		t.moveOut(e)
+	}
+	n.dirty = true
+	return !exists
+}
+
+// moveOut gives a large value a node of its own.
+func (t *Tree) moveOut(e *entry) {
+	if e.number != 0 || len(e.value) <= max(t.limits.InlineBytes, prefixBytes) {
+		return
+	}
+	e.number = t.newNumber() | valueBit
+	e.count = uint64(len(e.value))
+	e.child = &node{value: e.value, dirty: true}
+	e.value = e.value[:prefixBytes]
+}
+
+func (t *Tree) newNumber() uint64 {
+	t.numbered++
+	return t.numbered << 1
+}
+
+// Delete removes the entry of a key, and reports whether there was one.
+func (t *Tree) Delete(key []byte) bool {
+	rank, found := t.Rank(key)
+	if found {
+		t.Remove(rank, rank+1)
+	}
+	return found
+}
+
+// Remove removes the entries whose ranks are at least from and below to. It reads only the nodes at
+// the two ends of the range and their neighbours. The subtrees in between become garbage.
+func (t *Tree) Remove(from, to uint64) {
+	to = min(to, t.Len())
+	if from >= to {
+		return
+	}
+	t.remove(t.root, from, to)
+	t.balanceRoot()
+}
+
+// remove may leave the node too small or too large.
+func (t *Tree) remove(n *node, from, to uint64) {
+	n.dirty = true
+	if !n.inner {
+		for i := from; i < to; i++ {
+			t.dropValue(&n.entries[i])
+		}
+		n.entries = slices.Delete(n.entries, int(from), int(to))
+		return
+	}
+	shrunk := make([]int, 0, 2) // the children at the two ends
+	kept := n.entries[:0]
+	start := uint64(0)
+	for _, e := range n.entries {
+		end := start + e.count
+		low, high := max(from, start), min(to, end)
+		switch {
+		case low >= high:
+			kept = append(kept, e)
+		case high-low == e.count:
+			t.dropChild(&e)
+		default:
+			t.remove(t.child(&e), low-start, high-start)
+			e.count -= high - low
+			shrunk = append(shrunk, len(kept))
+			kept = append(kept, e)
+		}
+		start = end
+	}
+	n.entries = kept
+	if len(kept) > 0 {
+		kept[0].key = nil
+	}
+	for _, i := range slices.Backward(shrunk) { // balancing a child moves only the later ones
+		t.split(n, t.join(n, i))
+	}
+}
+
+// dropChild discards a subtree. The stored form of a node in memory may be outdated, so only subtrees
+// that were never read become garbage.
+func (t *Tree) dropChild(e *entry) {
+	if e.child == nil {
+		t.garbage = append(t.garbage, e.number)
+		return
+	}
+	t.free(e)
+	for i := range e.child.entries {
+		if e.child.inner {
+			t.dropChild(&e.child.entries[i])
+		} else {
+			t.dropValue(&e.child.entries[i])
+		}
+	}
+}
+
+func (t *Tree) dropValue(e *entry) {
+	if e.number != 0 {
+		t.free(e)
+	}
+}
+
+// free deletes one node, unless this operation has created it.
+func (t *Tree) free(e *entry) {
+	if e.child == nil || e.child.stored {
+		t.freed = append(t.freed, e.number)
+	}
+}
