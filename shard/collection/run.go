@@ -71,7 +71,8 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		return refused(err, 0)
 	}
 	spec := &table[op.Code]
-	c := &call{exists: s.Exists && !beginsLoad(op), typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
+	replacing := spec.does&replaces != 0 || beginsLoad(op)
+	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
 	c.reply.bounded = true
 	var err error
 	switch {

@@ -80,9 +80,10 @@ type spec struct {
 type actions uint8
 
 const (
-	reads  actions = 1 << iota // the reply holds stored data
-	writes                     // it may change the key
-	grows                      // it may add data
+	reads    actions = 1 << iota // the reply holds stored data
+	writes                       // it may change the key
+	grows                        // it may add data
+	replaces                     // it ignores what the key holds, and must add an element
 )
 
 var table = newTable()

@@ -1,3 +1,140 @@
 package collection
 
-var sortedSetLayout = layout{}
+// The ops of sorted sets. Scores are floats in Ints. The replies are those of the Redis commands.
+//
+// A range is one of ranks from Ints[0] to Ints[1], as in a list. With ZByScore it is one of scores from
+// Ints[0] to Ints[1], and with ZByLex one of members from Args[0] to Args[1]; see IsLexBound.
+const (
+	// ZAdd gives the members Args the scores Ints, and ZIncr adds Ints[0] to the score of Args[0].
+	ZAdd  Code = 112
+	ZIncr Code = 113
+	// ZRem removes the members Args.
+	ZRem  Code = 114
+	ZCard Code = 115
+	// ZScore returns the score of Args[0], and ZMScore those of all Args.
+	ZScore  Code = 116
+	ZMScore Code = 117
+	// ZRank returns the rank of Args[0]. It takes ZReverse and ZWithScores.
+	ZRank Code = 118
+	// ZCount counts a range.
+	ZCount Code = 119
+	// ZRange returns a range. It takes ZReverse and ZWithScores. If there are Ints[2] and Ints[3], they
+	// are the offset and the count of LIMIT.
+	ZRange Code = 120
+	// These three remove a range. They differ only in their events.
+	ZRemRangeByRank  Code = 121
+	ZRemRangeByScore Code = 122
+	ZRemRangeByLex   Code = 123
+	// ZPopMin and ZPopMax return a member and its score, or if there is Ints[0] up to so many pairs.
+	ZPopMin Code = 124
+	ZPopMax Code = 125
+	// ZRandMember returns one member, or if there is Ints[0] so many. It takes ZWithScores.
+	ZRandMember Code = 126
+	// ZScan returns the next cursor and about Ints[1] members and scores, from the cursor Ints[0] on.
+	ZScan Code = 127
+
+	// These four replace whatever the key holds with the members Args and their scores Ints. They differ
+	// only in their events.
+	ZUnionStore Code = 128
+	ZInterStore Code = 129
+	ZDiffStore  Code = 130
+	ZRangeStore Code = 131
+
+	// These three read the inputs of ZUNION, ZINTER and ZDIFF. They also work on a set, whose members
+	// have the score 1. ZInputLen is like ZCard, and ZInputScores like ZMScore. ZInputPage returns some
+	// pairs of member and score after the first Ints[0], and none at the end.
+	ZInputLen    Code = 132
+	ZInputScores Code = 133
+	ZInputPage   Code = 134
+)
+
+// The flags of sorted sets.
+const (
+	// ZIfAbsent, ZIfPresent, ZIfGreater, ZIfLess and ZCountChanged are NX, XX, GT, LT and CH of ZADD.
+	ZIfAbsent uint32 = 1 << iota
+	ZIfPresent
+	ZIfGreater
+	ZIfLess
+	ZCountChanged
+
+	ZByScore
+	ZByLex
+	// ZMinOpen and ZMaxOpen exclude an end of a range of scores.
+	ZMinOpen
+	ZMaxOpen
+	// ZReverse counts ranks from the highest score. A range of scores or members still has its lower end first.
+	ZReverse
+	ZWithScores
+)
+
+const fewerRemovals = "remove the range in parts of 10,000 members, with ZREMRANGEBYRANK"
+
+var sortedSetLayout = layout{
+	ops: []spec{
+		{code: ZAdd, name: "zadd", event: "zadd", does: writes | grows, args: 1, valid: validScoredMembers, run: withRemedy(zsetAdd, fewerMembers)},
+		{code: ZIncr, name: "zincr", event: "zincr", does: reads | writes | grows, args: 1, valid: validScoredMembers, run: zsetIncrement},
+		{code: ZRem, name: "zrem", event: "zrem", does: writes, args: 1, run: withRemedy(zsetRemove, fewerMembers)},
+		{code: ZCard, name: "zcard", does: reads, run: zsetLen},
+		{code: ZScore, name: "zscore", does: reads, args: 1, run: zsetScore},
+		{code: ZMScore, name: "zmscore", does: reads, args: 1, run: withRemedy(zsetScores, fewerMembers)},
+		{code: ZRank, name: "zrank", does: reads, args: 1, run: zsetRank},
+		{code: ZCount, name: "zcount", does: reads, valid: validMemberRange, run: zsetCount},
+		{code: ZRange, name: "zrange", does: reads, valid: validMemberRange, run: withRemedy(zsetRange, smallerRange)},
+		removeRangeSpec(ZRemRangeByRank, "zremrangebyrank"),
+		removeRangeSpec(ZRemRangeByScore, "zremrangebyscore"),
+		removeRangeSpec(ZRemRangeByLex, "zremrangebylex"),
+		{code: ZPopMin, name: "zpopmin", event: "zpopmin", does: reads | writes, valid: validPopCount, run: zsetPop},
+		{code: ZPopMax, name: "zpopmax", event: "zpopmax", does: reads | writes, valid: validPopCount, run: zsetPop},
+		{code: ZRandMember, name: "zrandmember", does: reads, run: zsetRandom},
+		{code: ZScan, name: "zscan", does: reads, ints: 2, run: zsetScan},
+		storeSortedSpec(ZUnionStore, "zunionstore"),
+		storeSortedSpec(ZInterStore, "zinterstore"),
+		storeSortedSpec(ZDiffStore, "zdiffstore"),
+		storeSortedSpec(ZRangeStore, "zrangestore"),
+		{code: ZInputLen, name: "zinputlen", does: reads, also: []Type{Set}, run: zsetLen},
+		{code: ZInputScores, name: "zinputscores", does: reads, also: []Type{Set}, args: 1, run: zsetInputScores},
+		{code: ZInputPage, name: "zinputpage", does: reads, also: []Type{Set}, ints: 1, run: zsetInputPage},
+	},
+	size:  func(c *call) uint64 { return c.zset().len() },
+	dump:  dumpSortedSet,
+	load:  loadSortedSet,
+	check: func(c *call) error { return c.zset().check() },
+}
+
+const fewerMembers = "name fewer members in one command"
+
+func removeRangeSpec(code Code, name string) spec {
+	return spec{code: code, name: name, event: name, does: writes, valid: validMemberRange, run: withRemedy(zsetRemoveRange, fewerRemovals)}
+}
+
+func storeSortedSpec(code Code, name string) spec {
+	return spec{code: code, name: name, event: name, does: writes | grows | replaces, args: 1, valid: validScoredMembers, run: zsetAdd}
+}
+
+func dumpSortedSet(c *call, from uint64, add func(Element) bool) {
+	z := c.zset()
+	for member, score := range z.members(ranks{min(from, z.len()), z.len()}, false) {
+		if !add(Element{member, AppendScore(nil, score)}) {
+			return
+		}
+	}
+}
+
+func loadSortedSet(c *call, e Element) error {
+	if len(e) != 2 {
+		return invalid("an element of a sorted set has %d words instead of a member and a score", len(e))
+	}
+	if err := checkNames(e[0]); err != nil {
+		return err
+	}
+	score, ok := ParseScore(e[1])
+	if !ok {
+		return invalid("the score %.64q is not a valid float", e[1])
+	}
+	z := c.zset()
+	if _, found := z.score(e[0]); found {
+		return invalid("the member %.64q occurs twice", e[0])
+	}
+	z.insert(e[0], score)
+	return nil
+}

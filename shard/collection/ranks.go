@@ -1,0 +1,123 @@
+package collection
+
+import (
+	"errors"
+	"iter"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// ranks are those that are at least from and below to. from is never above to.
+type ranks struct{ from, to uint64 }
+
+func (r ranks) len() uint64 { return r.to - r.from }
+
+// window skips offset ranks at one end, and returns up to count of the next ones.
+func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
+	offset = min(offset, r.len())
+	count = min(count, r.len()-offset)
+	if fromEnd {
+		return ranks{r.to - offset - count, r.to - offset}
+	}
+	return ranks{r.from + offset, r.from + offset + count}
+}
+
+func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
+	if fromEnd {
+		return c.tree.Descend(r.from, r.to)
+	}
+	return c.tree.Ascend(r.from, r.to)
+}
+
+// indexRank resolves one of Redis's indexes, which counts from the end if it is negative.
+func indexRank(index int64, size uint64) (rank uint64, ok bool) {
+	if index < 0 {
+		index += int64(size)
+	}
+	return uint64(index), index >= 0 && uint64(index) < size
+}
+
+// indexRanks resolves a range of indexes that includes both ends.
+func indexRanks(first, last int64, size uint64) ranks {
+	if first < 0 {
+		first += int64(size)
+	}
+	if last < 0 {
+		last += int64(size)
+	}
+	first = max(first, 0)
+	last = min(last, int64(size)-1)
+	if first > last {
+		return ranks{}
+	}
+	return ranks{uint64(first), uint64(last) + 1}
+}
+
+func validPopCount(op *Op) error {
+	if op.Int(0) < 0 {
+		return invalid("the count of %s is negative", op.Code)
+	}
+	return nil
+}
+
+// poppedRanks returns what a pop takes: Ints[0] elements, or one if the op has no count.
+func poppedRanks(op *Op, size uint64, fromEnd bool) ranks {
+	count := uint64(1)
+	if len(op.Ints) > 0 {
+		count = uint64(op.Ints[0])
+	}
+	return ranks{0, size}.window(0, count, fromEnd)
+}
+
+// magnitude is right for the lowest int64 too.
+func magnitude(n int64) uint64 {
+	if n < 0 {
+		return -uint64(n)
+	}
+	return uint64(n)
+}
+
+const smallerRange = "ask for a smaller range"
+
+// withRemedy gives an op its own advice for when it exceeds the limit on work (C11).
+func withRemedy(run func(*call, *Op) error, remedy string) func(*call, *Op) error {
+	return func(c *call, op *Op) error {
+		err := tree.Guard(func() error { return run(c, op) })
+		if errors.Is(err, tree.ErrTooMuch) {
+			return tooLarge("the command would read more than %d records or %d bytes of the collection; nothing was changed: %s", MaxNodes, MaxVisited, remedy)
+		}
+		return err
+	}
+}
+
+// maxDrawnRanks bounds the work of an op that may return an element many times.
+const maxDrawnRanks = 1 << 20
+
+// drawRanks returns count different ranks below size, or -count ranks that may repeat. count must be
+// at most size, which must not be zero.
+func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
+	if magnitude(count) > maxDrawnRanks {
+		return nil, tooLarge("the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)
+	}
+	drawn := make([]uint64, magnitude(count))
+	if count < 0 {
+		for i := range drawn {
+			drawn[i] = c.random(size)
+		}
+		return drawn, nil
+	}
+	// These are the first steps of a Fisher-Yates shuffle of all ranks. moved has those that are out of place.
+	moved := map[uint64]uint64{}
+	rankAt := func(i uint64) uint64 {
+		if rank, ok := moved[i]; ok {
+			return rank
+		}
+		return i
+	}
+	for i := range uint64(count) {
+		other := i + c.random(size-i)
+		drawn[i] = rankAt(other)
+		moved[other] = rankAt(i)
+	}
+	return drawn, nil
+}

@@ -1,0 +1,171 @@
+package collection
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// zset is a sorted set in a tree (C3). Each member has two entries:
+//
+//	index     key                        value
+//	by name   'm', hash of name, member  score
+//	by score  's', score, member         none
+//
+// A score is stored in 8 bytes that sort like the number. All entries by name come first, so of n
+// members the one with rank r is the tree's entry n+r. Ranks, counts and the ends of ranges therefore
+// take one path from the root each, whatever the size of the set.
+type zset struct{ tree *tree.Tree }
+
+const (
+	byName     = "m"
+	byScore    = "s"
+	scoreBytes = 8
+)
+
+func (c *call) zset() zset { return zset{c.tree} }
+
+func (z zset) len() uint64 { return z.tree.Len() / 2 }
+
+func (z zset) score(member []byte) (float64, bool) {
+	e, found := z.tree.Get(nameKey(byName, member))
+	if !found {
+		return 0, false
+	}
+	return decodeScore(e.Value()), true
+}
+
+// insert adds a member that does not exist.
+func (z zset) insert(member []byte, score float64) {
+	key := scoreKey(sortable(score), member)
+	z.tree.Put(key, nil)
+	z.tree.Put(nameKey(byName, member), scoreInKey(key))
+}
+
+func (z zset) move(member []byte, from, to float64) {
+	z.tree.Delete(scoreKey(sortable(from), member))
+	z.insert(member, to)
+}
+
+func (z zset) remove(member []byte) bool {
+	score, found := z.score(member)
+	if found {
+		z.tree.Delete(scoreKey(sortable(score), member))
+		z.tree.Delete(nameKey(byName, member))
+	}
+	return found
+}
+
+// removeRanks takes time in proportion to the members that go or those that stay, whichever are fewer.
+// The entries by score are one range, but those by name are scattered. If most of them go, all are
+// dropped at once and the rest is written again.
+func (z zset) removeRanks(r ranks) {
+	size := z.len()
+	if r.len() <= size-r.len() {
+		removed := z.scoreKeys(size+r.from, size+r.to)
+		z.tree.Remove(size+r.from, size+r.to)
+		for _, key := range removed {
+			z.tree.Delete(nameKey(byName, memberInKey(key)))
+		}
+		return
+	}
+	z.tree.Remove(size+r.from, size+r.to)
+	z.tree.Remove(0, size)
+	if z.tree.Len() > maxRewrittenMembers {
+		tree.Abort(tree.ErrTooMuch)
+	}
+	for _, key := range z.scoreKeys(0, z.tree.Len()) {
+		z.tree.Put(nameKey(byName, memberInKey(key)), scoreInKey(key))
+	}
+}
+
+// maxRewrittenMembers bounds the time of one removal. New nodes do not count towards the limits on reads.
+const maxRewrittenMembers = 1 << 18
+
+// scoreKeys takes ranks of the tree.
+func (z zset) scoreKeys(from, to uint64) [][]byte {
+	var keys [][]byte
+	for e := range z.tree.Ascend(from, to) {
+		keys = append(keys, e.Key)
+	}
+	return keys
+}
+
+// below counts the members that sort before a score and a member.
+func (z zset) below(score uint64, member []byte) uint64 {
+	rank, _ := z.tree.Rank(scoreKey(score, member))
+	return rank - z.len()
+}
+
+func (z zset) at(rank uint64) (member []byte, score float64) {
+	key := z.tree.At(z.len() + rank).Key
+	return memberInKey(key), decodeScore(scoreInKey(key))
+}
+
+// members yields members with their scores. The set must not change during the loop.
+func (z zset) members(r ranks, fromEnd bool) iter.Seq2[[]byte, float64] {
+	walk := z.tree.Ascend
+	if fromEnd {
+		walk = z.tree.Descend
+	}
+	return func(yield func([]byte, float64) bool) {
+		for e := range walk(z.len()+r.from, z.len()+r.to) {
+			if !yield(memberInKey(e.Key), decodeScore(scoreInKey(e.Key))) {
+				return
+			}
+		}
+	}
+}
+
+// check tests that the two indexes hold the same members and scores.
+func (z zset) check() error {
+	var want [][]byte
+	for e := range z.tree.Ascend(0, z.len()) {
+		if len(e.Key) < len(byName)+nameHashBytes || e.Size() != scoreBytes {
+			return fmt.Errorf("%w: %.64q is no member with a score", ErrCorrupt, e.Key)
+		}
+		member, score := nameOf(byName, e.Key), decodeScore(e.Value())
+		if !bytes.Equal(e.Key, nameKey(byName, member)) || math.IsNaN(score) {
+			return fmt.Errorf("%w: %.64q is stored under another hash, or its score is not a number", ErrCorrupt, member)
+		}
+		want = append(want, scoreKey(sortable(score), member))
+	}
+	slices.SortFunc(want, bytes.Compare)
+	if !slices.EqualFunc(want, z.scoreKeys(z.len(), z.tree.Len()), bytes.Equal) {
+		return fmt.Errorf("%w: the members by score differ from those by name", ErrCorrupt)
+	}
+	return nil
+}
+
+func scoreKey(score uint64, member []byte) []byte {
+	key := append(make([]byte, 0, len(byScore)+scoreBytes+len(member)), byScore...)
+	key = binary.BigEndian.AppendUint64(key, score)
+	return append(key, member...)
+}
+
+func scoreInKey(key []byte) []byte { return key[len(byScore) : len(byScore)+scoreBytes] }
+
+func memberInKey(key []byte) []byte { return key[len(byScore)+scoreBytes:] }
+
+const signBit = 1 << 63
+
+// sortable maps scores to integers in the same order. The two zeros are one score.
+func sortable(score float64) uint64 {
+	if score < 0 {
+		return ^math.Float64bits(score)
+	}
+	return math.Float64bits(score) | signBit
+}
+
+func decodeScore(b []byte) float64 {
+	bits := binary.BigEndian.Uint64(b)
+	if bits&signBit == 0 {
+		return math.Float64frombits(^bits)
+	}
+	return math.Float64frombits(bits &^ signBit)
+}
