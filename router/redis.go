@@ -88,7 +88,7 @@ type redisStore struct{ *server }
 // Start begins a flight. There are no deadlines in the Redis protocol, so each
 // request has the default one.
 func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
-	if d := cmp.Or(request.Check(r), s.checkServing()); d != nil {
+	if d := cmp.Or(request.CheckOwn(r), s.checkServing()); d != nil {
 		respond(kvpb.ErrorResponse(d))
 		return
 	}
@@ -99,7 +99,7 @@ var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal also serves while the router drains, so that running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
-	if d := request.Check(r); d != nil {
+	if d := request.CheckOwn(r); d != nil {
 		respond(kvpb.ErrorResponse(d))
 		return
 	}

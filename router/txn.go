@@ -54,7 +54,7 @@ func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respon
 
 func checkLarge(r *kvpb.Request) *kvpb.ErrorDetail {
 	if r.GetBatchWrite().GetAtomic() {
-		return request.Check(r)
+		return request.CheckOwn(r)
 	}
 	return write.CheckLargeTxn(&kvpb.LargeTxnRequest{Txn: r.GetTxn()})
 }

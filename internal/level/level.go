@@ -26,9 +26,11 @@ const (
 	Watch Level = 5
 	// Transactions adds transactions over any keys and shards.
 	Transactions Level = 6
+	// Collections adds hashes, sets, sorted sets, lists and streams.
+	Collections Level = 7
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Transactions
+	Newest = Collections
 )
 
 // Of reads a level from a message or a record. A process that reports none

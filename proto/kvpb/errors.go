@@ -38,6 +38,9 @@ func (r Reason) IsOutcome() bool {
 	return false
 }
 
+// IsOutcome is Reason.IsOutcome for a whole detail, which may be nil. A wrong type is an outcome too.
+func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.GetWrongType() }
+
 // DetailOf finds the detail in an error or in its gRPC status. If it returns nil, the caller
 // must decide whether the call may have taken effect.
 func DetailOf(err error) *ErrorDetail {

@@ -24,6 +24,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ValueType is what a key holds. All types but strings are collections, which need feature level 7.
+// Their elements are reached through the Redis protocol, and through Dump and Load.
+type ValueType int32
+
+const (
+	// buf:lint:ignore ENUM_ZERO_VALUE_SUFFIX
+	ValueType_VALUE_TYPE_STRING ValueType = 0
+	ValueType_VALUE_TYPE_HASH   ValueType = 1
+	ValueType_VALUE_TYPE_SET    ValueType = 2
+	ValueType_VALUE_TYPE_ZSET   ValueType = 3
+	ValueType_VALUE_TYPE_LIST   ValueType = 4
+	ValueType_VALUE_TYPE_STREAM ValueType = 5
+)
+
+// Enum value maps for ValueType.
+var (
+	ValueType_name = map[int32]string{
+		0: "VALUE_TYPE_STRING",
+		1: "VALUE_TYPE_HASH",
+		2: "VALUE_TYPE_SET",
+		3: "VALUE_TYPE_ZSET",
+		4: "VALUE_TYPE_LIST",
+		5: "VALUE_TYPE_STREAM",
+	}
+	ValueType_value = map[string]int32{
+		"VALUE_TYPE_STRING": 0,
+		"VALUE_TYPE_HASH":   1,
+		"VALUE_TYPE_SET":    2,
+		"VALUE_TYPE_ZSET":   3,
+		"VALUE_TYPE_LIST":   4,
+		"VALUE_TYPE_STREAM": 5,
+	}
+)
+
+func (x ValueType) Enum() *ValueType {
+	p := new(ValueType)
+	*p = x
+	return p
+}
+
+func (x ValueType) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ValueType) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[0].Descriptor()
+}
+
+func (ValueType) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[0]
+}
+
+func (x ValueType) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ValueType.Descriptor instead.
+func (ValueType) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{0}
+}
+
 // ExpireWhen compares the expiry asked for with the one that the record has; a
 // record without one lives longer than any.
 type ExpireWhen int32
@@ -69,11 +130,11 @@ func (x ExpireWhen) String() string {
 }
 
 func (ExpireWhen) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[0].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[1].Descriptor()
 }
 
 func (ExpireWhen) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[0]
+	return &file_kvpb_kv_proto_enumTypes[1]
 }
 
 func (x ExpireWhen) Number() protoreflect.EnumNumber {
@@ -82,7 +143,7 @@ func (x ExpireWhen) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExpireWhen.Descriptor instead.
 func (ExpireWhen) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{0}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{1}
 }
 
 type ChangeKind int32
@@ -122,11 +183,11 @@ func (x ChangeKind) String() string {
 }
 
 func (ChangeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[1].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
 }
 
 func (ChangeKind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[1]
+	return &file_kvpb_kv_proto_enumTypes[2]
 }
 
 func (x ChangeKind) Number() protoreflect.EnumNumber {
@@ -135,7 +196,7 @@ func (x ChangeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeKind.Descriptor instead.
 func (ChangeKind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{1}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
 }
 
 // ChangeCause is the operation that made a change, alone or in a batch or transaction.
@@ -157,6 +218,8 @@ const (
 	ChangeCause_CHANGE_CAUSE_DELETE_RANGE ChangeCause = 10
 	// The record's time has passed.
 	ChangeCause_CHANGE_CAUSE_EXPIRED ChangeCause = 11
+	// A command on the elements of a collection.
+	ChangeCause_CHANGE_CAUSE_COLLECTION ChangeCause = 12
 )
 
 // Enum value maps for ChangeCause.
@@ -174,6 +237,7 @@ var (
 		9:  "CHANGE_CAUSE_EXPIRE",
 		10: "CHANGE_CAUSE_DELETE_RANGE",
 		11: "CHANGE_CAUSE_EXPIRED",
+		12: "CHANGE_CAUSE_COLLECTION",
 	}
 	ChangeCause_value = map[string]int32{
 		"CHANGE_CAUSE_UNSPECIFIED":     0,
@@ -188,6 +252,7 @@ var (
 		"CHANGE_CAUSE_EXPIRE":          9,
 		"CHANGE_CAUSE_DELETE_RANGE":    10,
 		"CHANGE_CAUSE_EXPIRED":         11,
+		"CHANGE_CAUSE_COLLECTION":      12,
 	}
 )
 
@@ -202,11 +267,11 @@ func (x ChangeCause) String() string {
 }
 
 func (ChangeCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[2].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
 }
 
 func (ChangeCause) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[2]
+	return &file_kvpb_kv_proto_enumTypes[3]
 }
 
 func (x ChangeCause) Number() protoreflect.EnumNumber {
@@ -215,7 +280,7 @@ func (x ChangeCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCause.Descriptor instead.
 func (ChangeCause) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{2}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
 }
 
 // CutStep is what a router asks of one shard for a cut. The drain goes to the leader, and all
@@ -267,11 +332,11 @@ func (x CutStep) String() string {
 }
 
 func (CutStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[3].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
 }
 
 func (CutStep) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[3]
+	return &file_kvpb_kv_proto_enumTypes[4]
 }
 
 func (x CutStep) Number() protoreflect.EnumNumber {
@@ -280,7 +345,7 @@ func (x CutStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CutStep.Descriptor instead.
 func (CutStep) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
 // Kind says what a failed request may have done.
@@ -323,11 +388,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[4]
+	return &file_kvpb_kv_proto_enumTypes[5]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -336,7 +401,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
 }
 
 type Reason int32
@@ -469,11 +534,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[5]
+	return &file_kvpb_kv_proto_enumTypes[6]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -482,7 +547,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -775,7 +840,9 @@ type Record struct {
 	// Since 1970; 0 means never.
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
 	// The value was left out because the answer would have become too large.
-	ValueOmitted  bool `protobuf:"varint,5,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
+	ValueOmitted bool `protobuf:"varint,5,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
+	// A collection has no value here.
+	Type          ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,6 +912,13 @@ func (x *Record) GetValueOmitted() bool {
 	return false
 }
 
+func (x *Record) GetType() ValueType {
+	if x != nil {
+		return x.Type
+	}
+	return ValueType_VALUE_TYPE_STRING
+}
+
 type GetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 B to 4 KiB.
@@ -852,7 +926,15 @@ type GetRequest struct {
 	// Absent: linearizable.
 	Stale *Stale `protobuf:"bytes,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	// Omit the value and return only its length.
-	OmitValue     bool `protobuf:"varint,3,opt,name=omit_value,json=omitValue,proto3" json:"omit_value,omitempty"`
+	OmitValue bool `protobuf:"varint,3,opt,name=omit_value,json=omitValue,proto3" json:"omit_value,omitempty"`
+	// Set by routers, refused from clients: an op of package shard/collection that only reads. The
+	// value of the response is its reply.
+	Op []byte `protobuf:"bytes,4,opt,name=op,proto3" json:"op,omitempty"`
+	// Set by routers, refused from clients: the value of a collection is its head.
+	WithHead bool `protobuf:"varint,5,opt,name=with_head,json=withHead,proto3" json:"with_head,omitempty"`
+	// Return a collection with its type and without a value. Without this or omit_value, a get of a
+	// collection fails with INVALID_ARGUMENT and wrong_type.
+	WithTypes     bool `protobuf:"varint,6,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -908,6 +990,27 @@ func (x *GetRequest) GetOmitValue() bool {
 	return false
 }
 
+func (x *GetRequest) GetOp() []byte {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *GetRequest) GetWithHead() bool {
+	if x != nil {
+		return x.WithHead
+	}
+	return false
+}
+
+func (x *GetRequest) GetWithTypes() bool {
+	if x != nil {
+		return x.WithTypes
+	}
+	return false
+}
+
 type GetResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Found   bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -917,8 +1020,15 @@ type GetResponse struct {
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
 	// The remaining time by the store's clock, at least 1; 0 means no expiry.
 	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	// Of the value, in bytes.
-	Length        uint64 `protobuf:"varint,6,opt,name=length,proto3" json:"length,omitempty"`
+	// Of the value, in bytes; 0 for a collection.
+	Length uint64    `protobuf:"varint,6,opt,name=length,proto3" json:"length,omitempty"`
+	Type   ValueType `protobuf:"varint,7,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
+	// For routers: value and length are those of an op's reply. An older store ignores the op.
+	IsReply bool `protobuf:"varint,8,opt,name=is_reply,json=isReply,proto3" json:"is_reply,omitempty"`
+	// For routers, with with_head and outside transactions: the shard's feature level, and the leader's
+	// time since 1970. An older store sets neither.
+	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	NowMs         uint64 `protobuf:"varint,10,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,6 +1101,34 @@ func (x *GetResponse) GetTtlMs() uint64 {
 func (x *GetResponse) GetLength() uint64 {
 	if x != nil {
 		return x.Length
+	}
+	return 0
+}
+
+func (x *GetResponse) GetType() ValueType {
+	if x != nil {
+		return x.Type
+	}
+	return ValueType_VALUE_TYPE_STRING
+}
+
+func (x *GetResponse) GetIsReply() bool {
+	if x != nil {
+		return x.IsReply
+	}
+	return false
+}
+
+func (x *GetResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *GetResponse) GetNowMs() uint64 {
+	if x != nil {
+		return x.NowMs
 	}
 	return 0
 }
@@ -1992,7 +2130,9 @@ type BatchGetRequest struct {
 	OmitValues bool     `protobuf:"varint,3,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
 	// Read all keys at one moment, so that no transaction is seen in part. Not together with stale.
 	// Needs feature level 6.
-	OneMoment     bool `protobuf:"varint,4,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
+	OneMoment bool `protobuf:"varint,4,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
+	// As in a get.
+	WithTypes     bool `protobuf:"varint,5,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2051,6 +2191,13 @@ func (x *BatchGetRequest) GetOmitValues() bool {
 func (x *BatchGetRequest) GetOneMoment() bool {
 	if x != nil {
 		return x.OneMoment
+	}
+	return false
+}
+
+func (x *BatchGetRequest) GetWithTypes() bool {
+	if x != nil {
+		return x.WithTypes
 	}
 	return false
 }
@@ -2870,7 +3017,7 @@ func (x *BatchWriteResponse) GetApplied() bool {
 }
 
 // Compare is one condition of a transaction. Every change of a record, also of its expiry alone,
-// gives it a new version.
+// gives it a new version. A collection equals no value.
 type Compare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -3163,7 +3310,8 @@ type isTxnAnswer_Is interface {
 }
 
 type TxnAnswer_Error struct {
-	// Why a write was refused. For a get it is BUSY: the router had no memory for the value.
+	// Why a write was refused. For a get it is wrong_type, or BUSY if the router had no memory for
+	// the value.
 	Error *ErrorDetail `protobuf:"bytes,1,opt,name=error,proto3,oneof"`
 }
 
@@ -3632,7 +3780,9 @@ type TxnBranch struct {
 	// The branch returns or writes too much. It is not applied, and has no results.
 	TooLarge bool `protobuf:"varint,3,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"`
 	// One for each operation, or for each get if the part is quiet.
-	Results       []*TxnResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*TxnResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
+	// With too_large: as ErrorDetail.result_not_kept.
+	ResultNotKept bool `protobuf:"varint,5,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3693,6 +3843,13 @@ func (x *TxnBranch) GetResults() []*TxnResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *TxnBranch) GetResultNotKept() bool {
+	if x != nil {
+		return x.ResultNotKept
+	}
+	return false
 }
 
 // TxnPrepareRequest locks the keys of a part and stores it. It needs a session. At a conflicting
@@ -3830,7 +3987,10 @@ type TxnOthers struct {
 	ReturnedBytes uint32 `protobuf:"varint,2,opt,name=returned_bytes,json=returnedBytes,proto3" json:"returned_bytes,omitempty"`
 	// The byte 1 and an encoded TxnBranch with their results, which the home stores for retries. Empty
 	// if it would exceed 64 KiB or nothing is written: then no outcome is stored.
-	Results       []byte `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"`
+	Results []byte `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"`
+	// One of them has an op that writes a collection. The home then commits only if it can store the
+	// outcome. Needs feature level 7.
+	HasOps        bool `protobuf:"varint,4,opt,name=has_ops,json=hasOps,proto3" json:"has_ops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3884,6 +4044,13 @@ func (x *TxnOthers) GetResults() []byte {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *TxnOthers) GetHasOps() bool {
+	if x != nil {
+		return x.HasOps
+	}
+	return false
 }
 
 // TxnDecideRequest commits or aborts an attempt whose other parts are prepared. All attempts at one
@@ -4498,7 +4665,10 @@ type FetchRequest struct {
 	OmitValues bool     `protobuf:"varint,2,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
 	// Of a value that would bring the response above this size, only the length is returned. Zero or
 	// more than 8 MiB means 8 MiB.
-	MaxBytes      uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// None, or one for each key: as GetRequest.op, unless it is empty. A key may be named several
+	// times. Ops need feature level 7.
+	Ops           [][]byte `protobuf:"bytes,4,rep,name=ops,proto3" json:"ops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4554,9 +4724,16 @@ func (x *FetchRequest) GetMaxBytes() uint32 {
 	return 0
 }
 
+func (x *FetchRequest) GetOps() [][]byte {
+	if x != nil {
+		return x.Ops
+	}
+	return nil
+}
+
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each key.
+	// One for each key. Without an op, a collection has its type and no value.
 	Records []*GetResponse `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// One for each key: it has not been written since this version. It is that of the key's record,
 	// even an expired one, or else at least that of its last removal.
@@ -4848,6 +5025,697 @@ func (x *OpenTxn) GetBytes() uint64 {
 	return 0
 }
 
+// Piece is a run of a collection's elements, of about 1 MiB at most.
+type Piece struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  ValueType              `protobuf:"varint,1,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
+	// The number of elements before it.
+	Offset   uint64     `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Elements []*Element `protobuf:"bytes,3,rep,name=elements,proto3" json:"elements,omitempty"`
+	// No element follows.
+	Last          bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Piece) Reset() {
+	*x = Piece{}
+	mi := &file_kvpb_kv_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Piece) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Piece) ProtoMessage() {}
+
+func (x *Piece) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Piece.ProtoReflect.Descriptor instead.
+func (*Piece) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *Piece) GetType() ValueType {
+	if x != nil {
+		return x.Type
+	}
+	return ValueType_VALUE_TYPE_STRING
+}
+
+func (x *Piece) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Piece) GetElements() []*Element {
+	if x != nil {
+		return x.Elements
+	}
+	return nil
+}
+
+func (x *Piece) GetLast() bool {
+	if x != nil {
+		return x.Last
+	}
+	return false
+}
+
+// Element is one element of a collection. Numbers are decimal text.
+type Element struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of a hash: field and value. Of a set: the member. Of a sorted set: member and score. Of a list:
+	// the value. Of a stream: a tag, which says what the other words are.
+	Words         [][]byte `protobuf:"bytes,1,rep,name=words,proto3" json:"words,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Element) Reset() {
+	*x = Element{}
+	mi := &file_kvpb_kv_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Element) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Element) ProtoMessage() {}
+
+func (x *Element) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Element.ProtoReflect.Descriptor instead.
+func (*Element) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *Element) GetWords() [][]byte {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
+type DumpRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Where the piece begins: zero, and then the offset of the previous piece plus its elements.
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Read the key as it was at this cut. Not together with stale.
+	CutToken      []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
+	Stale         *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DumpRequest) Reset() {
+	*x = DumpRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DumpRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DumpRequest) ProtoMessage() {}
+
+func (x *DumpRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
+func (*DumpRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *DumpRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DumpRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *DumpRequest) GetCutToken() []byte {
+	if x != nil {
+		return x.CutToken
+	}
+	return nil
+}
+
+func (x *DumpRequest) GetStale() *Stale {
+	if x != nil {
+		return x.Stale
+	}
+	return nil
+}
+
+type DumpResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent if the key is absent or is being loaded. A string fails with wrong_type.
+	Piece *Piece `protobuf:"bytes,1,opt,name=piece,proto3" json:"piece,omitempty"`
+	// Pieces fit together only if they have the same version.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Since 1970; 0 means never.
+	ExpiryMs      uint64 `protobuf:"varint,3,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DumpResponse) Reset() {
+	*x = DumpResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DumpResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DumpResponse) ProtoMessage() {}
+
+func (x *DumpResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
+func (*DumpResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *DumpResponse) GetPiece() *Piece {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+func (x *DumpResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *DumpResponse) GetExpiryMs() uint64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
+// LoadRequest stores a piece that Dump has returned. A piece at offset 0 replaces the key, and every
+// other one must continue it. Until the last piece, commands on the elements are refused.
+type LoadRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Piece *Piece                 `protobuf:"bytes,2,opt,name=piece,proto3" json:"piece,omitempty"`
+	// Absent: a piece at offset 0 never expires, and any other keeps the expiry.
+	Expiry *Expiry `protobuf:"bytes,3,opt,name=expiry,proto3" json:"expiry,omitempty"`
+	// On presence or version.
+	Condition     *Condition `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadRequest) Reset() {
+	*x = LoadRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadRequest) ProtoMessage() {}
+
+func (x *LoadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
+func (*LoadRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *LoadRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LoadRequest) GetPiece() *Piece {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+func (x *LoadRequest) GetExpiry() *Expiry {
+	if x != nil {
+		return x.Expiry
+	}
+	return nil
+}
+
+func (x *LoadRequest) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+type LoadResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the condition did not hold; then nothing changed.
+	Applied       bool   `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadResponse) Reset() {
+	*x = LoadResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadResponse) ProtoMessage() {}
+
+func (x *LoadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
+func (*LoadResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *LoadResponse) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *LoadResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// FetchNodesRequest is a linearizable read of nodes of a collection, for a router that runs an op.
+type FetchNodesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The node that the router lacks; zero for none.
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The store runs this op without an effect, and returns the nodes that it reads too.
+	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
+	// Bounds those further nodes. Zero or more than 4 MiB means 4 MiB.
+	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchNodesRequest) Reset() {
+	*x = FetchNodesRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchNodesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchNodesRequest) ProtoMessage() {}
+
+func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchNodesRequest.ProtoReflect.Descriptor instead.
+func (*FetchNodesRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *FetchNodesRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *FetchNodesRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *FetchNodesRequest) GetOp() []byte {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *FetchNodesRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type FetchNodesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As from a get with with_head.
+	Head *GetResponse `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
+	// All belong to that version of the head. The requested one is absent if that version lacks it.
+	Nodes         []*CollectionNode `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchNodesResponse) Reset() {
+	*x = FetchNodesResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchNodesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchNodesResponse) ProtoMessage() {}
+
+func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchNodesResponse.ProtoReflect.Descriptor instead.
+func (*FetchNodesResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *FetchNodesResponse) GetHead() *GetResponse {
+	if x != nil {
+		return x.Head
+	}
+	return nil
+}
+
+func (x *FetchNodesResponse) GetNodes() []*CollectionNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// CollectionNode is a node of a collection's tree, as package shard/collection encodes it.
+type CollectionNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectionNode) Reset() {
+	*x = CollectionNode{}
+	mi := &file_kvpb_kv_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectionNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectionNode) ProtoMessage() {}
+
+func (x *CollectionNode) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectionNode.ProtoReflect.Descriptor instead.
+func (*CollectionNode) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *CollectionNode) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CollectionNode) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// WaitRequest asks a shard's leader to answer once a key has changed. It consumes nothing.
+type WaitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// That of the record which the router has seen; zero if the key was absent. The leader answers at
+	// once if the key has another one.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// How long to wait: at most 30 s, and half of the request's timeout.
+	WaitMs uint32 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// Chosen by the router.
+	Id uint64 `protobuf:"fixed64,4,opt,name=id,proto3" json:"id,omitempty"`
+	// Do not wait, but end the wait with this key and ID.
+	Cancel        bool `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitRequest) Reset() {
+	*x = WaitRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitRequest) ProtoMessage() {}
+
+func (x *WaitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
+func (*WaitRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *WaitRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *WaitRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WaitRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *WaitRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WaitRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+type WaitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key may have changed. False if the time is over.
+	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	// With changed: one that the key has had since; zero if it was absent.
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitResponse) Reset() {
+	*x = WaitResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitResponse) ProtoMessage() {}
+
+func (x *WaitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
+func (*WaitResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *WaitResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *WaitResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type ScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Inclusive; empty means from the first key. Not together with prefix.
@@ -4860,15 +5728,18 @@ type ScanRequest struct {
 	Reverse  bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	KeysOnly bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Resumes an earlier scan of the same range and direction.
-	PageToken     []byte `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Stale         *Stale `protobuf:"bytes,8,opt,name=stale,proto3" json:"stale,omitempty"`
+	PageToken []byte `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Stale     *Stale `protobuf:"bytes,8,opt,name=stale,proto3" json:"stale,omitempty"`
+	// List collections too, each with its type and without a value. Without this or keys_only, a scan
+	// fails at the first collection with INVALID_ARGUMENT and wrong_type.
+	WithTypes     bool `protobuf:"varint,9,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +5751,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +5764,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -4952,6 +5823,13 @@ func (x *ScanRequest) GetStale() *Stale {
 	return nil
 }
 
+func (x *ScanRequest) GetWithTypes() bool {
+	if x != nil {
+		return x.WithTypes
+	}
+	return false
+}
+
 type ScanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -4963,7 +5841,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5853,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5866,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -5025,7 +5903,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5037,7 +5915,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5050,7 +5928,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -5100,7 +5978,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5990,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +6003,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -5149,10 +6027,11 @@ type ScanPageRequest struct {
 	End   []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
 	Limit uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The page closes at the record that reaches this size; at most 4 MiB.
-	MaxBytes uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	Reverse  bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	KeysOnly bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	Stale    *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
+	MaxBytes  uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Reverse   bool   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	KeysOnly  bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	Stale     *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
+	WithTypes bool   `protobuf:"varint,8,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	// This is a shard's first page of a scan over all shards. Each further shard would add such a
 	// page, so the placement driver splits no shard while they are frequent.
 	FirstOfAll    bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
@@ -5162,7 +6041,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +6053,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +6066,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -5239,6 +6118,13 @@ func (x *ScanPageRequest) GetStale() *Stale {
 	return nil
 }
 
+func (x *ScanPageRequest) GetWithTypes() bool {
+	if x != nil {
+		return x.WithTypes
+	}
+	return false
+}
+
 func (x *ScanPageRequest) GetFirstOfAll() bool {
 	if x != nil {
 		return x.FirstOfAll
@@ -5259,7 +6145,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +6157,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +6170,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -5321,7 +6207,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +6219,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +6232,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -5381,7 +6267,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +6279,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +6292,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -5444,7 +6330,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5456,7 +6342,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,7 +6355,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -5538,7 +6424,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +6436,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +6449,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -5603,7 +6489,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5615,7 +6501,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5628,7 +6514,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -5655,7 +6541,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5667,7 +6553,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5680,7 +6566,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -5720,7 +6606,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5732,7 +6618,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5745,7 +6631,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -5767,7 +6653,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +6665,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +6678,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -5830,14 +6716,19 @@ type Change struct {
 	ValueOmitted bool        `protobuf:"varint,6,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
 	Cause        ChangeCause `protobuf:"varint,7,opt,name=cause,proto3,enum=miruvor.kv.v1.ChangeCause" json:"cause,omitempty"`
 	// The command gave a TTL or a time of expiry.
-	ExpiryGiven   bool `protobuf:"varint,8,opt,name=expiry_given,json=expiryGiven,proto3" json:"expiry_given,omitempty"`
+	ExpiryGiven bool `protobuf:"varint,8,opt,name=expiry_given,json=expiryGiven,proto3" json:"expiry_given,omitempty"`
+	// Of the new record, or of the collection that lost its last element. A collection has no value
+	// here: read it with Dump.
+	Type ValueType `protobuf:"varint,9,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
+	// With CHANGE_CAUSE_COLLECTION: the name of the keyspace event in Redis, such as "hset".
+	Event         string `protobuf:"bytes,10,opt,name=event,proto3" json:"event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5849,7 +6740,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5862,7 +6753,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -5921,6 +6812,20 @@ func (x *Change) GetExpiryGiven() bool {
 	return false
 }
 
+func (x *Change) GetType() ValueType {
+	if x != nil {
+		return x.Type
+	}
+	return ValueType_VALUE_TYPE_STRING
+}
+
+func (x *Change) GetEvent() string {
+	if x != nil {
+		return x.Event
+	}
+	return ""
+}
+
 // FeedPosition is a point in the changes of a range of hashes.
 type FeedPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5933,7 +6838,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5945,7 +6850,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5958,7 +6863,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -5994,7 +6899,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6911,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6924,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -6070,7 +6975,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6082,7 +6987,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6095,7 +7000,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -6127,7 +7032,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +7044,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +7057,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 type CreateCutResponse struct {
@@ -6169,7 +7074,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6181,7 +7086,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6194,7 +7099,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -6230,7 +7135,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6242,7 +7147,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6255,7 +7160,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -6281,7 +7186,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6293,7 +7198,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6306,7 +7211,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -6324,7 +7229,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6336,7 +7241,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6349,7 +7254,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 // CutToken is the content of a cut's token, which is opaque to clients.
@@ -6365,7 +7270,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6377,7 +7282,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6390,7 +7295,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -6428,7 +7333,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6440,7 +7345,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6453,7 +7358,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -6495,7 +7400,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6507,7 +7412,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6520,7 +7425,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -6551,7 +7456,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +7468,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +7481,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -6613,7 +7518,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6625,7 +7530,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6638,7 +7543,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -6662,6 +7567,69 @@ func (x *PinPageRequest) GetPage() *ScanPageRequest {
 	return nil
 }
 
+// PinGetRequest is a get from the snapshot that a store took of a shard for a cut.
+type PinGetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cut   uint64                 `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
+	// As in the response to the pin.
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// Cannot be stale.
+	Get           *GetRequest `protobuf:"bytes,3,opt,name=get,proto3" json:"get,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinGetRequest) Reset() {
+	*x = PinGetRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinGetRequest) ProtoMessage() {}
+
+func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
+func (*PinGetRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *PinGetRequest) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
+func (x *PinGetRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *PinGetRequest) GetGet() *GetRequest {
+	if x != nil {
+		return x.Get
+	}
+	return nil
+}
+
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
 // unchanged.
 type Session struct {
@@ -6681,7 +7649,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6693,7 +7661,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6706,7 +7674,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -6748,7 +7716,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +7728,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +7741,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -6822,8 +7790,11 @@ type Request struct {
 	//	*Request_TxnForget
 	//	*Request_Fetch
 	//	*Request_OpenTxns
+	//	*Request_FetchNodes
+	//	*Request_Wait
 	//	*Request_CutStep
 	//	*Request_PinPage
+	//	*Request_PinGet
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -6836,7 +7807,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6848,7 +7819,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6861,7 +7832,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Request) GetId() uint64 {
@@ -7090,6 +8061,24 @@ func (x *Request) GetOpenTxns() *OpenTxnsRequest {
 	return nil
 }
 
+func (x *Request) GetFetchNodes() *FetchNodesRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_FetchNodes); ok {
+			return x.FetchNodes
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetWait() *WaitRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_Wait); ok {
+			return x.Wait
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetCutStep() *CutStepRequest {
 	if x != nil {
 		if x, ok := x.Call.(*Request_CutStep); ok {
@@ -7103,6 +8092,15 @@ func (x *Request) GetPinPage() *PinPageRequest {
 	if x != nil {
 		if x, ok := x.Call.(*Request_PinPage); ok {
 			return x.PinPage
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetPinGet() *PinGetRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_PinGet); ok {
+			return x.PinGet
 		}
 	}
 	return nil
@@ -7214,12 +8212,24 @@ type Request_OpenTxns struct {
 	OpenTxns *OpenTxnsRequest `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
 }
 
+type Request_FetchNodes struct {
+	FetchNodes *FetchNodesRequest `protobuf:"bytes,28,opt,name=fetch_nodes,json=fetchNodes,proto3,oneof"`
+}
+
+type Request_Wait struct {
+	Wait *WaitRequest `protobuf:"bytes,29,opt,name=wait,proto3,oneof"`
+}
+
 type Request_CutStep struct {
 	CutStep *CutStepRequest `protobuf:"bytes,40,opt,name=cut_step,json=cutStep,proto3,oneof"`
 }
 
 type Request_PinPage struct {
 	PinPage *PinPageRequest `protobuf:"bytes,41,opt,name=pin_page,json=pinPage,proto3,oneof"`
+}
+
+type Request_PinGet struct {
+	PinGet *PinGetRequest `protobuf:"bytes,42,opt,name=pin_get,json=pinGet,proto3,oneof"`
 }
 
 func (*Request_Get) isRequest_Call() {}
@@ -7266,9 +8276,15 @@ func (*Request_Fetch) isRequest_Call() {}
 
 func (*Request_OpenTxns) isRequest_Call() {}
 
+func (*Request_FetchNodes) isRequest_Call() {}
+
+func (*Request_Wait) isRequest_Call() {}
+
 func (*Request_CutStep) isRequest_Call() {}
 
 func (*Request_PinPage) isRequest_Call() {}
+
+func (*Request_PinGet) isRequest_Call() {}
 
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7303,8 +8319,11 @@ type Response struct {
 	//	*Response_TxnForget
 	//	*Response_Fetch
 	//	*Response_OpenTxns
+	//	*Response_FetchNodes
+	//	*Response_Wait
 	//	*Response_CutStep
 	//	*Response_PinPage
+	//	*Response_PinGet
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7312,7 +8331,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7324,7 +8343,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7337,7 +8356,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Response) GetId() uint64 {
@@ -7568,6 +8587,24 @@ func (x *Response) GetOpenTxns() *OpenTxnsResponse {
 	return nil
 }
 
+func (x *Response) GetFetchNodes() *FetchNodesResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_FetchNodes); ok {
+			return x.FetchNodes
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetWait() *WaitResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_Wait); ok {
+			return x.Wait
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetCutStep() *CutStepResponse {
 	if x != nil {
 		if x, ok := x.Answer.(*Response_CutStep); ok {
@@ -7581,6 +8618,15 @@ func (x *Response) GetPinPage() *ScanPageResponse {
 	if x != nil {
 		if x, ok := x.Answer.(*Response_PinPage); ok {
 			return x.PinPage
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetPinGet() *GetResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_PinGet); ok {
+			return x.PinGet
 		}
 	}
 	return nil
@@ -7682,12 +8728,24 @@ type Response_OpenTxns struct {
 	OpenTxns *OpenTxnsResponse `protobuf:"bytes,27,opt,name=open_txns,json=openTxns,proto3,oneof"`
 }
 
+type Response_FetchNodes struct {
+	FetchNodes *FetchNodesResponse `protobuf:"bytes,28,opt,name=fetch_nodes,json=fetchNodes,proto3,oneof"`
+}
+
+type Response_Wait struct {
+	Wait *WaitResponse `protobuf:"bytes,29,opt,name=wait,proto3,oneof"`
+}
+
 type Response_CutStep struct {
 	CutStep *CutStepResponse `protobuf:"bytes,40,opt,name=cut_step,json=cutStep,proto3,oneof"`
 }
 
 type Response_PinPage struct {
 	PinPage *ScanPageResponse `protobuf:"bytes,41,opt,name=pin_page,json=pinPage,proto3,oneof"`
+}
+
+type Response_PinGet struct {
+	PinGet *GetResponse `protobuf:"bytes,42,opt,name=pin_get,json=pinGet,proto3,oneof"`
 }
 
 func (*Response_Error) isResponse_Answer() {}
@@ -7736,9 +8794,15 @@ func (*Response_Fetch) isResponse_Answer() {}
 
 func (*Response_OpenTxns) isResponse_Answer() {}
 
+func (*Response_FetchNodes) isResponse_Answer() {}
+
+func (*Response_Wait) isResponse_Answer() {}
+
 func (*Response_CutStep) isResponse_Answer() {}
 
 func (*Response_PinPage) isResponse_Answer() {}
+
+func (*Response_PinGet) isResponse_Answer() {}
 
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7749,7 +8813,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +8825,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +8838,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -7793,7 +8857,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +8869,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +8882,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -7842,7 +8906,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7854,7 +8918,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7867,7 +8931,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -7917,14 +8981,19 @@ type ErrorDetail struct {
 	// With EPOCH_STALE from a shard that has split: the shards that replace it, by ascending range.
 	Successors []*Successor `protobuf:"bytes,11,rep,name=successors,proto3" json:"successors,omitempty"`
 	// With BUSY from a store: the lock that the request has met. Clients never get it.
-	Lock          *TxnLock `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
+	Lock *TxnLock `protobuf:"bytes,12,opt,name=lock,proto3" json:"lock,omitempty"`
+	// With INVALID_ARGUMENT: the key holds another type than the request needs.
+	WrongType bool `protobuf:"varint,13,opt,name=wrong_type,json=wrongType,proto3" json:"wrong_type,omitempty"`
+	// With TOO_LARGE from a store: the shard could not have kept the result of a write to a collection
+	// for a retry, so it undid the write. A quiet transaction with the same ops succeeds.
+	ResultNotKept bool `protobuf:"varint,14,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7936,7 +9005,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7949,7 +9018,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -8036,6 +9105,20 @@ func (x *ErrorDetail) GetLock() *TxnLock {
 	return nil
 }
 
+func (x *ErrorDetail) GetWrongType() bool {
+	if x != nil {
+		return x.WrongType
+	}
+	return false
+}
+
+func (x *ErrorDetail) GetResultNotKept() bool {
+	if x != nil {
+		return x.ResultNotKept
+	}
+	return false
+}
+
 // Successor is the route to a shard that has replaced a part of another one.
 type Successor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8049,7 +9132,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8061,7 +9144,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8074,7 +9157,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -8124,26 +9207,36 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x02is\"%\n" +
 	"\x05Stale\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\x8c\x01\n" +
+	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\xba\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x12#\n" +
-	"\rvalue_omitted\x18\x05 \x01(\bR\fvalueOmitted\"i\n" +
+	"\rvalue_omitted\x18\x05 \x01(\bR\fvalueOmitted\x12,\n" +
+	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\"\xb5\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
 	"\x05stale\x18\x02 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1d\n" +
 	"\n" +
-	"omit_value\x18\x03 \x01(\bR\tomitValue\"\x9f\x01\n" +
+	"omit_value\x18\x03 \x01(\bR\tomitValue\x12\x0e\n" +
+	"\x02op\x18\x04 \x01(\fR\x02op\x12\x1b\n" +
+	"\twith_head\x18\x05 \x01(\bR\bwithHead\x12\x1d\n" +
+	"\n" +
+	"with_types\x18\x06 \x01(\bR\twithTypes\"\x95\x02\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x12\x15\n" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x16\n" +
-	"\x06length\x18\x06 \x01(\x04R\x06length\"\xc4\x01\n" +
+	"\x06length\x18\x06 \x01(\x04R\x06length\x12,\n" +
+	"\x04type\x18\a \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x19\n" +
+	"\bis_reply\x18\b \x01(\bR\aisReply\x12\x14\n" +
+	"\x05level\x18\t \x01(\rR\x05level\x12\x15\n" +
+	"\x06now_ms\x18\n" +
+	" \x01(\x04R\x05nowMs\"\xc4\x01\n" +
 	"\n" +
 	"PutRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
@@ -8216,14 +9309,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x121\n" +
-	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"\x91\x01\n" +
+	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"\xb0\x01\n" +
 	"\x0fBatchGetRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12*\n" +
 	"\x05stale\x18\x02 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1f\n" +
 	"\vomit_values\x18\x03 \x01(\bR\n" +
 	"omitValues\x12\x1d\n" +
 	"\n" +
-	"one_moment\x18\x04 \x01(\bR\toneMoment\"j\n" +
+	"one_moment\x18\x04 \x01(\bR\toneMoment\x12\x1d\n" +
+	"\n" +
+	"with_types\x18\x05 \x01(\bR\twithTypes\"j\n" +
 	"\x10BatchGetResponse\x127\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1d.miruvor.kv.v1.BatchGetAnswerR\aanswers\x12\x1d\n" +
 	"\n" +
@@ -8328,12 +9423,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\atime_ms\x18\t \x01(\x04R\x06timeMs\x126\n" +
 	"\tunchanged\x18\n" +
 	" \x01(\v2\x18.miruvor.kv.v1.TxnResultR\tunchanged\x12\x1a\n" +
-	"\bposition\x18\v \x01(\rR\bposition\"\x93\x01\n" +
+	"\bposition\x18\v \x01(\rR\bposition\"\xbb\x01\n" +
 	"\tTxnBranch\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1b\n" +
 	"\tfailed_op\x18\x02 \x01(\rR\bfailedOp\x12\x1b\n" +
 	"\ttoo_large\x18\x03 \x01(\bR\btooLarge\x122\n" +
-	"\aresults\x18\x04 \x03(\v2\x18.miruvor.kv.v1.TxnResultR\aresults\"t\n" +
+	"\aresults\x18\x04 \x03(\v2\x18.miruvor.kv.v1.TxnResultR\aresults\x12&\n" +
+	"\x0fresult_not_kept\x18\x05 \x01(\bR\rresultNotKept\"t\n" +
 	"\x11TxnPrepareRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
 	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\"\xbf\x01\n" +
@@ -8344,11 +9440,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vthen_branch\x18\x03 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\n" +
 	"thenBranch\x129\n" +
 	"\velse_branch\x18\x04 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\n" +
-	"elseBranch\"f\n" +
+	"elseBranch\"\x7f\n" +
 	"\tTxnOthers\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\bR\arefused\x12%\n" +
 	"\x0ereturned_bytes\x18\x02 \x01(\rR\rreturnedBytes\x12\x18\n" +
-	"\aresults\x18\x03 \x01(\fR\aresults\"\xd3\x02\n" +
+	"\aresults\x18\x03 \x01(\fR\aresults\x12\x17\n" +
+	"\ahas_ops\x18\x04 \x01(\bR\x06hasOps\"\xd3\x02\n" +
 	"\x10TxnDecideRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
 	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\x12\"\n" +
@@ -8395,12 +9492,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"`\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"r\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +
 	"omitValues\x12\x1b\n" +
-	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\"w\n" +
+	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x10\n" +
+	"\x03ops\x18\x04 \x03(\fR\x03ops\"w\n" +
 	"\rFetchResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +
@@ -8423,7 +9521,51 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"elseBranch\x12\x16\n" +
 	"\x06hashes\x18\x06 \x03(\aR\x06hashes\x12\x12\n" +
 	"\x04keys\x18\a \x01(\rR\x04keys\x12\x14\n" +
-	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\xe5\x01\n" +
+	"\x05bytes\x18\b \x01(\x04R\x05bytes\"\x95\x01\n" +
+	"\x05Piece\x12,\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x122\n" +
+	"\belements\x18\x03 \x03(\v2\x16.miruvor.kv.v1.ElementR\belements\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\"\x1f\n" +
+	"\aElement\x12\x14\n" +
+	"\x05words\x18\x01 \x03(\fR\x05words\"\x80\x01\n" +
+	"\vDumpRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
+	"\tcut_token\x18\x03 \x01(\fR\bcutToken\x12*\n" +
+	"\x05stale\x18\x04 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\"q\n" +
+	"\fDumpResponse\x12*\n" +
+	"\x05piece\x18\x01 \x01(\v2\x14.miruvor.kv.v1.PieceR\x05piece\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
+	"\texpiry_ms\x18\x03 \x01(\x04R\bexpiryMs\"\xb2\x01\n" +
+	"\vLoadRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
+	"\x05piece\x18\x02 \x01(\v2\x14.miruvor.kv.v1.PieceR\x05piece\x12-\n" +
+	"\x06expiry\x18\x03 \x01(\v2\x15.miruvor.kv.v1.ExpiryR\x06expiry\x126\n" +
+	"\tcondition\x18\x04 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\"B\n" +
+	"\fLoadResponse\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"j\n" +
+	"\x11FetchNodesRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x0e\n" +
+	"\x02op\x18\x03 \x01(\fR\x02op\x12\x1b\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"y\n" +
+	"\x12FetchNodesResponse\x12.\n" +
+	"\x04head\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.GetResponseR\x04head\x123\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x1d.miruvor.kv.v1.CollectionNodeR\x05nodes\"<\n" +
+	"\x0eCollectionNode\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"z\n" +
+	"\vWaitRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x17\n" +
+	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\x06R\x02id\x12\x16\n" +
+	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"B\n" +
+	"\fWaitResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\x84\x02\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -8433,7 +9575,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\a \x01(\fR\tpageToken\x12*\n" +
-	"\x05stale\x18\b \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\"g\n" +
+	"\x05stale\x18\b \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1d\n" +
+	"\n" +
+	"with_types\x18\t \x01(\bR\twithTypes\"g\n" +
 	"\fScanResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa5\x01\n" +
@@ -8446,7 +9590,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xf1\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\x90\x02\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -8454,7 +9598,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x18\n" +
 	"\areverse\x18\x05 \x01(\bR\areverse\x12\x1b\n" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12*\n" +
-	"\x05stale\x18\a \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12 \n" +
+	"\x05stale\x18\a \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1d\n" +
+	"\n" +
+	"with_types\x18\b \x01(\bR\twithTypes\x12 \n" +
 	"\ffirst_of_all\x18P \x01(\bR\n" +
 	"firstOfAll\"k\n" +
 	"\x10ScanPageResponse\x12/\n" +
@@ -8495,7 +9641,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fWatchMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x128\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1c.miruvor.kv.v1.WatchResponseR\bresponse\x12,\n" +
-	"\x03end\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x03end\"\x90\x02\n" +
+	"\x03end\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x03end\"\xd4\x02\n" +
 	"\x06Change\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -8504,7 +9650,10 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\texpiry_ms\x18\x05 \x01(\x04R\bexpiryMs\x12#\n" +
 	"\rvalue_omitted\x18\x06 \x01(\bR\fvalueOmitted\x120\n" +
 	"\x05cause\x18\a \x01(\x0e2\x1a.miruvor.kv.v1.ChangeCauseR\x05cause\x12!\n" +
-	"\fexpiry_given\x18\b \x01(\bR\vexpiryGiven\"H\n" +
+	"\fexpiry_given\x18\b \x01(\bR\vexpiryGiven\x12,\n" +
+	"\x04type\x18\t \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x14\n" +
+	"\x05event\x18\n" +
+	" \x01(\tR\x05event\"H\n" +
 	"\fFeedPosition\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -8550,7 +9699,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0ePinPageRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
-	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\"\x88\x01\n" +
+	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\"d\n" +
+	"\rPinGetRequest\x12\x10\n" +
+	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
+	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -8558,7 +9711,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\x82\r\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xb2\x0e\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -8592,12 +9745,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"txn_forget\x18\x19 \x01(\v2\x1f.miruvor.kv.v1.TxnForgetRequestH\x00R\ttxnForget\x123\n" +
 	"\x05fetch\x18\x1a \x01(\v2\x1b.miruvor.kv.v1.FetchRequestH\x00R\x05fetch\x12=\n" +
-	"\topen_txns\x18\x1b \x01(\v2\x1e.miruvor.kv.v1.OpenTxnsRequestH\x00R\bopenTxns\x12:\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1e.miruvor.kv.v1.OpenTxnsRequestH\x00R\bopenTxns\x12C\n" +
+	"\vfetch_nodes\x18\x1c \x01(\v2 .miruvor.kv.v1.FetchNodesRequestH\x00R\n" +
+	"fetchNodes\x120\n" +
+	"\x04wait\x18\x1d \x01(\v2\x1a.miruvor.kv.v1.WaitRequestH\x00R\x04wait\x12:\n" +
 	"\bcut_step\x18( \x01(\v2\x1d.miruvor.kv.v1.CutStepRequestH\x00R\acutStep\x12:\n" +
-	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x120\n" +
+	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x127\n" +
+	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\xbb\f\n" +
+	"\x04call\"\xeb\r\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
@@ -8630,9 +9787,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"txn_forget\x18\x19 \x01(\v2 .miruvor.kv.v1.TxnForgetResponseH\x00R\ttxnForget\x124\n" +
 	"\x05fetch\x18\x1a \x01(\v2\x1c.miruvor.kv.v1.FetchResponseH\x00R\x05fetch\x12>\n" +
-	"\topen_txns\x18\x1b \x01(\v2\x1f.miruvor.kv.v1.OpenTxnsResponseH\x00R\bopenTxns\x12;\n" +
+	"\topen_txns\x18\x1b \x01(\v2\x1f.miruvor.kv.v1.OpenTxnsResponseH\x00R\bopenTxns\x12D\n" +
+	"\vfetch_nodes\x18\x1c \x01(\v2!.miruvor.kv.v1.FetchNodesResponseH\x00R\n" +
+	"fetchNodes\x121\n" +
+	"\x04wait\x18\x1d \x01(\v2\x1b.miruvor.kv.v1.WaitResponseH\x00R\x04wait\x12;\n" +
 	"\bcut_step\x18( \x01(\v2\x1e.miruvor.kv.v1.CutStepResponseH\x00R\acutStep\x12<\n" +
-	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPageB\b\n" +
+	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPage\x125\n" +
+	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGetB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -8645,7 +9806,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xc3\x03\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\x8a\x04\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -8661,12 +9822,22 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"successors\x18\v \x03(\v2\x18.miruvor.kv.v1.SuccessorR\n" +
 	"successors\x12*\n" +
-	"\x04lock\x18\f \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\"\xae\x01\n" +
+	"\x04lock\x18\f \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\x12\x1d\n" +
+	"\n" +
+	"wrong_type\x18\r \x01(\bR\twrongType\x12&\n" +
+	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\"\xae\x01\n" +
 	"\tSuccessor\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12,\n" +
 	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
-	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers*\xa6\x01\n" +
+	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers*\x8c\x01\n" +
+	"\tValueType\x12\x15\n" +
+	"\x11VALUE_TYPE_STRING\x10\x00\x12\x13\n" +
+	"\x0fVALUE_TYPE_HASH\x10\x01\x12\x12\n" +
+	"\x0eVALUE_TYPE_SET\x10\x02\x12\x13\n" +
+	"\x0fVALUE_TYPE_ZSET\x10\x03\x12\x13\n" +
+	"\x0fVALUE_TYPE_LIST\x10\x04\x12\x15\n" +
+	"\x11VALUE_TYPE_STREAM\x10\x05*\xa6\x01\n" +
 	"\n" +
 	"ExpireWhen\x12\x1b\n" +
 	"\x17EXPIRE_WHEN_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -8680,7 +9851,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCHANGE_KIND_PUT\x10\x01\x12\x16\n" +
 	"\x12CHANGE_KIND_DELETE\x10\x02\x12\x16\n" +
-	"\x12CHANGE_KIND_EXPIRE\x10\x03*\xd1\x02\n" +
+	"\x12CHANGE_KIND_EXPIRE\x10\x03*\xee\x02\n" +
 	"\vChangeCause\x12\x1c\n" +
 	"\x18CHANGE_CAUSE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12CHANGE_CAUSE_STATE\x10\x01\x12\x14\n" +
@@ -8694,7 +9865,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x13CHANGE_CAUSE_EXPIRE\x10\t\x12\x1d\n" +
 	"\x19CHANGE_CAUSE_DELETE_RANGE\x10\n" +
 	"\x12\x18\n" +
-	"\x14CHANGE_CAUSE_EXPIRED\x10\v*\x89\x01\n" +
+	"\x14CHANGE_CAUSE_EXPIRED\x10\v\x12\x1b\n" +
+	"\x17CHANGE_CAUSE_COLLECTION\x10\f*\x89\x01\n" +
 	"\aCutStep\x12\x18\n" +
 	"\x14CUT_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCUT_STEP_DRAIN\x10\x01\x12\x10\n" +
@@ -8738,7 +9910,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8b\v\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8d\f\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -8760,6 +9932,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aScanCut\x12\x1d.miruvor.kv.v1.ScanCutRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12Q\n" +
 	"\n" +
 	"ReleaseCut\x12 .miruvor.kv.v1.ReleaseCutRequest\x1a!.miruvor.kv.v1.ReleaseCutResponse\x12?\n" +
+	"\x04Dump\x12\x1a.miruvor.kv.v1.DumpRequest\x1a\x1b.miruvor.kv.v1.DumpResponse\x12?\n" +
+	"\x04Load\x12\x1a.miruvor.kv.v1.LoadRequest\x1a\x1b.miruvor.kv.v1.LoadResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -8776,322 +9950,358 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_kvpb_kv_proto_goTypes = []any{
-	(ExpireWhen)(0),                // 0: miruvor.kv.v1.ExpireWhen
-	(ChangeKind)(0),                // 1: miruvor.kv.v1.ChangeKind
-	(ChangeCause)(0),               // 2: miruvor.kv.v1.ChangeCause
-	(CutStep)(0),                   // 3: miruvor.kv.v1.CutStep
-	(Kind)(0),                      // 4: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 5: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 6: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 7: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 8: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 9: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 10: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 11: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 12: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 13: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 14: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 15: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 16: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 17: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 18: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 19: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 20: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 21: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 22: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 23: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 24: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 25: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 26: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 27: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 28: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 29: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 30: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 31: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 32: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 33: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 34: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 35: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 36: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 37: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 38: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 39: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),        // 40: miruvor.kv.v1.LargeTxnRequest
-	(*LargeTxnResponse)(nil),       // 41: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 42: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 43: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 44: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 45: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 46: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 47: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 48: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 49: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 50: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 51: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 52: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 53: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 54: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 55: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 56: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 57: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 58: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 59: miruvor.kv.v1.FetchResponse
-	(*OpenTxnsRequest)(nil),        // 60: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 61: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 62: miruvor.kv.v1.OpenTxn
-	(*ScanRequest)(nil),            // 63: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 64: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 65: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 66: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 67: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 68: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 69: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 70: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 71: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 72: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 73: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 74: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 75: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 76: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 77: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 78: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 79: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 80: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 81: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 82: miruvor.kv.v1.CreateCutResponse
-	(*ScanCutRequest)(nil),         // 83: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 84: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 85: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 86: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 87: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 88: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 89: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 90: miruvor.kv.v1.PinPageRequest
-	(*Session)(nil),                // 91: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 92: miruvor.kv.v1.Target
-	(*Request)(nil),                // 93: miruvor.kv.v1.Request
-	(*Response)(nil),               // 94: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 95: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 96: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 97: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 98: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 99: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 100: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 101: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 102: miruvor.meta.v1.Peer
+	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
+	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
+	(ChangeKind)(0),                // 2: miruvor.kv.v1.ChangeKind
+	(ChangeCause)(0),               // 3: miruvor.kv.v1.ChangeCause
+	(CutStep)(0),                   // 4: miruvor.kv.v1.CutStep
+	(Kind)(0),                      // 5: miruvor.kv.v1.Kind
+	(Reason)(0),                    // 6: miruvor.kv.v1.Reason
+	(*Condition)(nil),              // 7: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                 // 8: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                  // 9: miruvor.kv.v1.Stale
+	(*Record)(nil),                 // 10: miruvor.kv.v1.Record
+	(*GetRequest)(nil),             // 11: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),            // 12: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),             // 13: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),            // 14: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),          // 15: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),         // 16: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),       // 17: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),      // 18: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),  // 19: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil), // 20: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),          // 21: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 22: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),        // 23: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),       // 24: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),          // 25: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),         // 26: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),        // 27: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),       // 28: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),         // 29: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),           // 30: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 31: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 32: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 33: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 34: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 35: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                // 36: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 37: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 38: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 39: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 40: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),        // 41: miruvor.kv.v1.LargeTxnRequest
+	(*LargeTxnResponse)(nil),       // 42: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 43: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 44: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 45: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 46: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 47: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 48: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 49: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 50: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 51: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 52: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 53: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 54: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 55: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 56: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 57: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 58: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 59: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 60: miruvor.kv.v1.FetchResponse
+	(*OpenTxnsRequest)(nil),        // 61: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 62: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 63: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                  // 64: miruvor.kv.v1.Piece
+	(*Element)(nil),                // 65: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),            // 66: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),           // 67: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),            // 68: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),           // 69: miruvor.kv.v1.LoadResponse
+	(*FetchNodesRequest)(nil),      // 70: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),     // 71: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),         // 72: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),            // 73: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),           // 74: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),            // 75: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 76: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 77: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 78: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 79: miruvor.kv.v1.ScanPageRequest
+	(*ScanPageResponse)(nil),       // 80: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 81: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 82: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 83: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 84: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 85: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 86: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 87: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 88: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 89: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 90: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 91: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 92: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 93: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 94: miruvor.kv.v1.CreateCutResponse
+	(*ScanCutRequest)(nil),         // 95: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 96: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 97: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 98: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 99: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 100: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 101: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 102: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 103: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 104: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 105: miruvor.kv.v1.Target
+	(*Request)(nil),                // 106: miruvor.kv.v1.Request
+	(*Response)(nil),               // 107: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 108: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 109: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 110: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 111: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 112: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 113: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 114: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 115: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
-	8,   // 0: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	6,   // 1: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	7,   // 2: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 3: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 4: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 5: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 6: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 7: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 8: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 9: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 10: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 11: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	6,   // 12: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 13: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 14: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	0,   // 15: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	6,   // 16: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 17: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 18: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	28,  // 19: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	11,  // 20: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	98,  // 21: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	6,   // 22: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	7,   // 23: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 24: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	12,  // 25: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	14,  // 26: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	16,  // 27: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	18,  // 28: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	20,  // 29: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	22,  // 30: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	24,  // 31: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	29,  // 32: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	98,  // 33: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 34: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	15,  // 35: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	17,  // 36: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	19,  // 37: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	21,  // 38: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	23,  // 39: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	25,  // 40: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	30,  // 41: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	31,  // 42: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	32,  // 43: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	6,   // 44: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 45: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	31,  // 46: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	35,  // 47: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	36,  // 48: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	36,  // 49: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	98,  // 50: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	11,  // 51: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	32,  // 52: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	38,  // 53: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	37,  // 54: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	39,  // 55: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	37,  // 56: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	9,   // 57: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	44,  // 58: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	44,  // 59: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	42,  // 60: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 61: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	45,  // 62: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	45,  // 63: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	42,  // 64: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 65: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	48,  // 66: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	48,  // 67: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	42,  // 68: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	91,  // 69: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	52,  // 70: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	57,  // 71: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	45,  // 72: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	42,  // 73: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	42,  // 74: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	42,  // 75: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	11,  // 76: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	62,  // 77: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	42,  // 78: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	8,   // 79: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	9,   // 80: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	91,  // 81: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	8,   // 82: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	9,   // 83: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	77,  // 84: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	74,  // 85: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	71,  // 86: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	76,  // 87: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	72,  // 88: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	98,  // 89: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	1,   // 90: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	2,   // 91: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	78,  // 92: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	100, // 93: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	78,  // 94: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	63,  // 95: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	87,  // 96: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	100, // 97: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	3,   // 98: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	67,  // 99: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	101, // 100: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	92,  // 101: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	10,  // 102: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	12,  // 103: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	14,  // 104: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	16,  // 105: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	67,  // 106: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	18,  // 107: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	20,  // 108: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	22,  // 109: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	24,  // 110: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	33,  // 111: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	69,  // 112: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	29,  // 113: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	37,  // 114: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	79,  // 115: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	40,  // 116: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	46,  // 117: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	49,  // 118: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	53,  // 119: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	50,  // 120: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	55,  // 121: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	58,  // 122: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	60,  // 123: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	88,  // 124: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	90,  // 125: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	91,  // 126: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	98,  // 127: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	11,  // 128: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	13,  // 129: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	15,  // 130: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	17,  // 131: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	68,  // 132: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	19,  // 133: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	21,  // 134: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	23,  // 135: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	25,  // 136: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	34,  // 137: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	70,  // 138: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	30,  // 139: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	39,  // 140: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	80,  // 141: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	41,  // 142: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	47,  // 143: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	51,  // 144: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	54,  // 145: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	51,  // 146: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	56,  // 147: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	59,  // 148: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	61,  // 149: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	89,  // 150: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	68,  // 151: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	93,  // 152: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	94,  // 153: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	4,   // 154: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	5,   // 155: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	97,  // 156: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	101, // 157: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	99,  // 158: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	57,  // 159: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	100, // 160: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	101, // 161: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	102, // 162: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	10,  // 163: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	12,  // 164: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	14,  // 165: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	16,  // 166: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	18,  // 167: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	20,  // 168: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	22,  // 169: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	24,  // 170: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	26,  // 171: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	33,  // 172: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	37,  // 173: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	63,  // 174: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	65,  // 175: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	71,  // 176: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	73,  // 177: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	81,  // 178: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	83,  // 179: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	84,  // 180: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	95,  // 181: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	95,  // 182: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	11,  // 183: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	13,  // 184: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	15,  // 185: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	17,  // 186: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	19,  // 187: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	21,  // 188: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	23,  // 189: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	25,  // 190: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	27,  // 191: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	34,  // 192: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	39,  // 193: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	64,  // 194: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	66,  // 195: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	72,  // 196: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	75,  // 197: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	82,  // 198: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	64,  // 199: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	85,  // 200: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	96,  // 201: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	96,  // 202: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	183, // [183:203] is the sub-list for method output_type
-	163, // [163:183] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
+	9,   // 1: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	0,   // 2: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
+	7,   // 3: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 4: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 5: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 6: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 7: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 8: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 9: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 10: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 11: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 12: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 13: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 14: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 15: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 16: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	1,   // 17: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
+	7,   // 18: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 19: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 20: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	29,  // 21: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	12,  // 22: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	111, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	7,   // 24: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 25: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 26: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	13,  // 27: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 28: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 29: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	19,  // 30: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 31: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 32: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 33: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	30,  // 34: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	111, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 36: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 37: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 38: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	20,  // 39: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 40: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 41: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 42: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	31,  // 43: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	32,  // 44: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	33,  // 45: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	7,   // 46: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 47: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	32,  // 48: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	36,  // 49: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	37,  // 50: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	37,  // 51: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	111, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 53: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	33,  // 54: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	39,  // 55: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	38,  // 56: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	40,  // 57: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	38,  // 58: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	10,  // 59: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	45,  // 60: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	45,  // 61: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	43,  // 62: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 63: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	46,  // 64: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	46,  // 65: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	43,  // 66: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 67: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	49,  // 68: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	49,  // 69: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	43,  // 70: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	104, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	53,  // 72: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	58,  // 73: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	46,  // 74: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	43,  // 75: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 76: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 77: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	12,  // 78: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	63,  // 79: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	43,  // 80: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 81: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	65,  // 82: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	9,   // 83: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	64,  // 84: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	64,  // 85: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	8,   // 86: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	7,   // 87: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 88: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	72,  // 89: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	9,   // 90: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	10,  // 91: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	104, // 92: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	9,   // 93: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	10,  // 94: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	89,  // 95: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	86,  // 96: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	83,  // 97: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	88,  // 98: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	84,  // 99: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	111, // 100: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 101: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 102: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 103: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	90,  // 104: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	113, // 105: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	90,  // 106: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	75,  // 107: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	99,  // 108: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	113, // 109: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	4,   // 110: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	79,  // 111: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	11,  // 112: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	114, // 113: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	105, // 114: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	11,  // 115: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	13,  // 116: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 117: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 118: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	79,  // 119: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	19,  // 120: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 121: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 122: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 123: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	34,  // 124: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	81,  // 125: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	30,  // 126: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	38,  // 127: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	91,  // 128: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	41,  // 129: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	47,  // 130: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	50,  // 131: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	54,  // 132: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	51,  // 133: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	56,  // 134: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	59,  // 135: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	61,  // 136: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	70,  // 137: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	73,  // 138: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	100, // 139: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	102, // 140: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	103, // 141: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	104, // 142: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	111, // 143: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 144: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	14,  // 145: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 146: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 147: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	80,  // 148: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	20,  // 149: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 150: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 151: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 152: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	35,  // 153: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	82,  // 154: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	31,  // 155: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	40,  // 156: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	92,  // 157: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	42,  // 158: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	48,  // 159: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	52,  // 160: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	55,  // 161: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	52,  // 162: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 163: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	60,  // 164: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	62,  // 165: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	71,  // 166: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	74,  // 167: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	101, // 168: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	80,  // 169: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	12,  // 170: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	106, // 171: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	107, // 172: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	5,   // 173: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	6,   // 174: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	110, // 175: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	114, // 176: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	112, // 177: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	58,  // 178: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	113, // 179: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	114, // 180: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	115, // 181: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	11,  // 182: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	13,  // 183: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	15,  // 184: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	17,  // 185: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	19,  // 186: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 187: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	23,  // 188: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	25,  // 189: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	27,  // 190: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	34,  // 191: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	38,  // 192: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	75,  // 193: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	77,  // 194: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	83,  // 195: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	85,  // 196: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	93,  // 197: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	95,  // 198: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	96,  // 199: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	66,  // 200: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	68,  // 201: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	108, // 202: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	108, // 203: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	12,  // 204: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	14,  // 205: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	16,  // 206: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	18,  // 207: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	20,  // 208: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 209: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	24,  // 210: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	26,  // 211: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	28,  // 212: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	35,  // 213: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	40,  // 214: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	76,  // 215: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	78,  // 216: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	84,  // 217: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	87,  // 218: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	94,  // 219: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	76,  // 220: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	97,  // 221: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	67,  // 222: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	69,  // 223: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	109, // 224: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	109, // 225: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	204, // [204:226] is the sub-list for method output_type
+	182, // [182:204] is the sub-list for method input_type
+	182, // [182:182] is the sub-list for extension type_name
+	182, // [182:182] is the sub-list for extension extendee
+	0,   // [0:182] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -9145,7 +10355,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[87].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[99].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -9168,10 +10378,13 @@ func file_kvpb_kv_proto_init() {
 		(*Request_TxnForget)(nil),
 		(*Request_Fetch)(nil),
 		(*Request_OpenTxns)(nil),
+		(*Request_FetchNodes)(nil),
+		(*Request_Wait)(nil),
 		(*Request_CutStep)(nil),
 		(*Request_PinPage)(nil),
+		(*Request_PinGet)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[88].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[100].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -9195,16 +10408,19 @@ func file_kvpb_kv_proto_init() {
 		(*Response_TxnForget)(nil),
 		(*Response_Fetch)(nil),
 		(*Response_OpenTxns)(nil),
+		(*Response_FetchNodes)(nil),
+		(*Response_Wait)(nil),
 		(*Response_CutStep)(nil),
 		(*Response_PinPage)(nil),
+		(*Response_PinGet)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   94,
+			NumEnums:      7,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

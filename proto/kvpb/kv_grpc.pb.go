@@ -39,6 +39,8 @@ const (
 	KV_CreateCut_FullMethodName      = "/miruvor.kv.v1.KV/CreateCut"
 	KV_ScanCut_FullMethodName        = "/miruvor.kv.v1.KV/ScanCut"
 	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
+	KV_Dump_FullMethodName           = "/miruvor.kv.v1.KV/Dump"
+	KV_Load_FullMethodName           = "/miruvor.kv.v1.KV/Load"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -85,6 +87,10 @@ type KVClient interface {
 	ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Lets the stores discard what only the cut needs. Needs admin on all keys.
 	ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error)
+	// Returns one piece of a collection. Needs feature level 7.
+	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DumpResponse, error)
+	// Stores one piece of a collection. Needs feature level 7.
+	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -317,6 +323,26 @@ func (c *kVClient) ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts .
 	return out, nil
 }
 
+func (c *kVClient) Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DumpResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DumpResponse)
+	err := c.cc.Invoke(ctx, KV_Dump_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LoadResponse)
+	err := c.cc.Invoke(ctx, KV_Load_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
@@ -373,6 +399,10 @@ type KVServer interface {
 	ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Lets the stores discard what only the cut needs. Needs admin on all keys.
 	ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error)
+	// Returns one piece of a collection. Needs feature level 7.
+	Dump(context.Context, *DumpRequest) (*DumpResponse, error)
+	// Stores one piece of a collection. Needs feature level 7.
+	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -439,6 +469,12 @@ func (UnimplementedKVServer) ScanCut(*ScanCutRequest, grpc.ServerStreamingServer
 }
 func (UnimplementedKVServer) ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseCut not implemented")
+}
+func (UnimplementedKVServer) Dump(context.Context, *DumpRequest) (*DumpResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Dump not implemented")
+}
+func (UnimplementedKVServer) Load(context.Context, *LoadRequest) (*LoadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -749,6 +785,42 @@ func _KV_ReleaseCut_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_Dump_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DumpRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Dump(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Dump_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Dump(ctx, req.(*DumpRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_Load_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).Load(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_Load_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).Load(ctx, req.(*LoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -814,6 +886,14 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReleaseCut",
 			Handler:    _KV_ReleaseCut_Handler,
+		},
+		{
+			MethodName: "Dump",
+			Handler:    _KV_Dump_Handler,
+		},
+		{
+			MethodName: "Load",
+			Handler:    _KV_Load_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -176,7 +176,7 @@ func (c *Client) sendBatch(ctx context.Context, ops []Op, atomic bool) ([]Outcom
 // earlier attempt.
 func (e *Error) overrideRefusals(answer *kvpb.Response) {
 	for _, a := range answer.GetBatchWrite().GetAnswers() {
-		if d := a.GetError(); d.GetKind() == kvpb.Kind_KIND_REFUSED && !d.Reason.IsOutcome() {
+		if d := a.GetError(); d.GetKind() == kvpb.Kind_KIND_REFUSED && !d.IsOutcome() {
 			d.Kind = e.Kind
 			d.Reason = e.Reason
 			d.Message = e.Message

@@ -54,7 +54,7 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 		switch {
 		case failed.Kind == kvpb.Kind_KIND_UNKNOWN:
 			ambiguousErr = failed
-		case failed.Reason.IsOutcome():
+		case failed.Reason.IsOutcome(), failed.WrongType:
 			ambiguousErr = nil // it came from the log
 		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && ambiguousErr == nil:
 			sending.Restamp(failed.nowMs)

@@ -33,6 +33,8 @@ type Error struct {
 	Shard, Store, Term uint64
 	// RetryAfter is the suggested delay after BUSY.
 	RetryAfter time.Duration
+	// WrongType is set with INVALID_ARGUMENT if the key holds another type than the call needs.
+	WrongType bool
 
 	nowMs uint64 // the store's time, with CLOCK_SKEW and SESSION_EXPIRED
 	cause error  // such as context.Canceled
@@ -67,7 +69,7 @@ func (e *Error) Unwrap() error { return e.cause }
 
 func fromDetail(d *kvpb.ErrorDetail) *Error {
 	return &Error{
-		Kind: d.Kind, Reason: d.Reason, Message: d.Message,
+		Kind: d.Kind, Reason: d.Reason, Message: d.Message, WrongType: d.WrongType,
 		Shard: d.Shard, Store: d.Store, Term: d.Term,
 		RetryAfter: time.Duration(d.RetryAfterMs) * time.Millisecond, nowMs: d.NowMs,
 	}

@@ -254,7 +254,7 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 		f.retryNow(d)
 		return
 	}
-	if d.Reason.IsOutcome() {
+	if d.IsOutcome() {
 		f.ambiguousErr = nil // the error came from the log, so it is the write's result
 	}
 	if d.Kind == kvpb.Kind_KIND_FAULT {

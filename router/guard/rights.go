@@ -122,6 +122,11 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 		page := r.GetPinPage().GetPage()
 		return k.span(access.Read, Span{page.GetStart(), page.GetEnd()})
 	},
+	request.PinGet: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
+		return k.key(access.Read, r.GetPinGet().GetGet().GetKey())
+	},
+	request.FetchNodes: readsItsKey,
+	request.Wait:       readsItsKey,
 	request.DeletePage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.span(access.Admin, Span{r.GetDeletePage().GetStart(), r.GetDeletePage().GetEnd()})
 	},
@@ -137,6 +142,10 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.TxnAbort:   administersAllKeys,
 	request.TxnForget:  administersAllKeys,
 	request.OpenTxns:   administersAllKeys,
+}
+
+func readsItsKey(k check, r *kvpb.Request) *kvpb.ErrorDetail {
+	return k.key(access.Read, request.Key(r))
 }
 
 func administersAllKeys(k check, _ *kvpb.Request) *kvpb.ErrorDetail {

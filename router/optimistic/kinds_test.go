@@ -45,6 +45,9 @@ var compositeKinds = []command.Kind{command.Batch, command.Txn, command.Compare,
 // stepKinds make up transactions over shards. The tests of packages fsm and fsmtest cover them.
 var stepKinds = []command.Kind{command.LargeTxn, command.TxnPrepare, command.TxnDecide, command.TxnFinish, command.TxnAbort, command.TxnForget}
 
+// collectionKinds have tests of their own, here and in package fsmtest.
+var collectionKinds = []command.Kind{command.Collection, command.CollectionRead, command.Reclaim}
+
 // shardExamples has a command of every kind that only a shard executes.
 var shardExamples = map[command.Kind]command.Command{
 	command.DeleteRange: {Number: 1},
@@ -62,6 +65,9 @@ const farFutureMs = 1 << 50
 
 func TestEveryKindHasAnExample(t *testing.T) {
 	for _, kind := range command.Kinds() {
+		if slices.Contains(collectionKinds, kind) {
+			continue
+		}
 		_, isWrite := writeExamples[kind]
 		_, isShards := shardExamples[kind]
 		if isWrite != kind.IsWrite() || !isWrite && !isShards && !slices.Contains(slices.Concat(compositeKinds, stepKinds), kind) {

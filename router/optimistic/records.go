@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -33,6 +34,9 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	}
 	return r, false, nil
 }
+
+// Nodes is never called, because Get returns no head.
+func (*records) Nodes([]byte, *keys.Record, []byte) collection.Nodes { return nil }
 
 // AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
 func (*records) AllowsBlindWrites() bool { return true }

@@ -116,9 +116,9 @@ func (s *fakeStore) do(r *kvpb.Request) *kvpb.Response {
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
 	case r.GetTxn() != nil:
-		d = cmp.Or(request.Check(r), write.CheckOneHash(r.GetTxn()))
+		d = cmp.Or(request.CheckOwn(r), write.CheckOneHash(r.GetTxn()))
 	default:
-		d = request.Check(r)
+		d = request.CheckOwn(r)
 	}
 	if d != nil {
 		return kvpb.ErrorResponse(d)

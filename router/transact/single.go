@@ -48,7 +48,7 @@ func (s single) advance(t *Txn) bool {
 
 func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 	switch {
-	case d.Reason.IsOutcome():
+	case d.IsOutcome():
 		t.answer(s.step.response)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
 		t.restamp(d, d.NowMs)

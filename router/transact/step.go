@@ -66,7 +66,7 @@ func (s *Step) hadNoEffect() bool {
 	if s.err == nil {
 		return s.moved
 	}
-	return s.err.Kind == kvpb.Kind_KIND_REFUSED && !s.err.Reason.IsOutcome()
+	return s.err.Kind == kvpb.Kind_KIND_REFUSED && !s.err.IsOutcome()
 }
 
 // machine is the part that Txn and Resolver share. Responses are only recorded in their steps;

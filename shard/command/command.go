@@ -26,8 +26,9 @@ const (
 	MaxBatchBytes = 8 << 20
 	// MaxTxnReturned bounds the value bytes that a Txn returns.
 	MaxTxnReturned = 8 << 20
-	// MaxOutput bounds the value bytes that a Batch or Txn writes. Once an entry reaches it, its
-	// remaining MayAmplify commands are refused and must be retried.
+	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the nodes that its
+	// ops visit (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
+	// must be retried.
 	MaxOutput = 128 << 20
 	// MaxDeletes bounds what one DeleteRange removes.
 	MaxDeletes = 1024
@@ -127,8 +128,9 @@ type Command struct {
 	Atomic         bool // of a Batch or Txn
 	ReturnPrevious bool
 	When           When
-	Quiet          bool // of a LargeTxn or a part: only reads have results (X16)
-	AsBatch        bool // of a part: it belongs to an atomic batch, so every write is tried (X13)
+	Quiet          bool  // of a LargeTxn or a part: only reads have results (X16)
+	AsBatch        bool  // of a part: it belongs to an atomic batch, so every write is tried (X13)
+	Heads          Heads // of a Read; it shapes only the response, so entries do not hold it
 	Key            []byte
 	Value          []byte
 	Number         int64

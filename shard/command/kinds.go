@@ -73,6 +73,13 @@ const (
 	TxnAbort
 	// TxnForget deletes decisions to commit (X8).
 	TxnForget
+	// Collection runs the op in Value on the collection under Key (C6). Number is the checksum that
+	// its reply must have, or zero.
+	Collection
+	// CollectionRead is Collection for an op that only reads, inside a Txn.
+	CollectionRead
+	// Reclaim deletes unreachable nodes. Value holds the keys of garbage records (C8). It has no key.
+	Reclaim
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -111,6 +118,9 @@ var kinds = [math.MaxUint8 + 1]struct {
 	TxnFinish:      {level: level.Transactions, operands: stepOnly, rewrites: true},
 	TxnAbort:       {level: level.Transactions, operands: stepOnly},
 	TxnForget:      {level: level.Transactions, operands: stepOnly},
+	Collection:     {level: level.Collections, name: "collection", operands: numberAndValue, rewrites: true},
+	CollectionRead: {level: level.Collections, operands: valueOnly},
+	Reclaim:        {level: level.Collections, operands: valueOnly},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -145,6 +155,9 @@ func (k Kind) Name() string { return kinds[k].name }
 
 // IsWrite reports whether the kind is a client's write of one key.
 func (k Kind) IsWrite() bool { return kinds[k].name != "" }
+
+// IsRead reports whether the kind is an operation of a Txn that only reads.
+func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }
 
 // Kinds lists every kind, ascending.
 func Kinds() (all []Kind) {

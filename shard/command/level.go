@@ -14,6 +14,9 @@ func (c *Command) Level() level.Level {
 		return level.Of(uint64(c.Number))
 	}
 	needed := c.Kind.Level()
+	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
+		needed = level.Collections
+	}
 	for i := range c.Writes {
 		needed = max(needed, c.Writes[i].Level())
 	}

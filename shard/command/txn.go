@@ -64,6 +64,8 @@ func (c *Command) ValidateInTxn() error {
 		return errors.New("a part of a transaction has no session of its own")
 	case c.Kind.IsWrite():
 		return c.Validate()
+	case c.Kind == CollectionRead && !guarded:
+		return errors.Join(c.checkOp(), c.checkExpiry())
 	case c.Kind == Compare && guarded, c.Kind == Read && !guarded:
 		return errors.Join(CheckKey(c.Key), c.checkCondition(), c.checkExpiry())
 	}

@@ -64,7 +64,9 @@ type Step struct {
 
 // Others is what one branch does in all parts but the home's.
 type Others struct {
-	Refused       bool
+	Refused bool
+	// HasOps is set if one of them has a Collection (C12).
+	HasOps        bool
 	ReturnedBytes uint32
 	// Results is stored with the outcome, and only routers read it. If it is empty, no outcome is
 	// stored.
@@ -103,7 +105,7 @@ func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 			return
 		}
 		for i := range c.Writes {
-			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && op.Kind != Read) {
+			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && !op.Kind.IsRead()) {
 				return
 			}
 		}
@@ -171,7 +173,8 @@ const (
 	elseBit
 	thenRefusedBit
 	elseRefusedBit
-	stepBits = 1<<iota - 1
+	thenOpsBit
+	elseOpsBit
 
 	attemptBytesMax = len(TxnID{}) + 4 + binary.MaxVarintLen64
 )
@@ -191,6 +194,7 @@ func (c *Command) appendStep(b []byte) []byte {
 	}
 	flags |= bitIf(s.Commit, commitBit) | bitIf(s.Else, elseBit)
 	flags |= bitIf(s.ThenOthers.Refused, thenRefusedBit) | bitIf(s.ElseOthers.Refused, elseRefusedBit)
+	flags |= bitIf(s.ThenOthers.HasOps, thenOpsBit) | bitIf(s.ElseOthers.HasOps, elseOpsBit)
 	b = s.appendTo(append(b, flags))
 	b = binary.LittleEndian.AppendUint32(b, uint32(s.Hash))
 	b = binary.AppendUvarint(b, uint64(len(s.Participants)))
@@ -220,7 +224,7 @@ func (s *Step) size() int {
 
 func (d *Decoder) step(c *Command) {
 	flags := d.byte()
-	if flags&^stepBits != 0 {
+	if flags&(thenOpsBit|elseOpsBit) != 0 && c.Kind != TxnDecide {
 		d.fail("a transaction with flags %#x", flags)
 	}
 	c.Quiet, c.AsBatch = flags&quietBit != 0, flags&asBatchBit != 0
@@ -231,8 +235,8 @@ func (d *Decoder) step(c *Command) {
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		s.Participants = append(s.Participants, d.hash())
 	}
-	s.ThenOthers = d.others(flags&thenRefusedBit != 0)
-	s.ElseOthers = d.others(flags&elseRefusedBit != 0)
+	s.ThenOthers = d.others(flags&thenRefusedBit != 0, flags&thenOpsBit != 0)
+	s.ElseOthers = d.others(flags&elseRefusedBit != 0, flags&elseOpsBit != 0)
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		s.Forget = append(s.Forget, d.attempt())
 	}
@@ -247,8 +251,8 @@ func (d *Decoder) attempt() (a Attempt) {
 	return a
 }
 
-func (d *Decoder) others(refused bool) Others {
-	o := Others{Refused: refused, ReturnedBytes: uint32(d.uvarint())}
+func (d *Decoder) others(refused, hasOps bool) Others {
+	o := Others{Refused: refused, HasOps: hasOps, ReturnedBytes: uint32(d.uvarint())}
 	if results := d.bytes(); len(results) > 0 {
 		o.Results = results
 	}

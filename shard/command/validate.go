@@ -45,7 +45,11 @@ func (c *Command) checkKey() error {
 		return c.checkTxn()
 	case LargeTxn, TxnPrepare, TxnDecide, TxnFinish, TxnAbort, TxnForget:
 		return c.checkStep()
-	case Compare, Read:
+	case Collection:
+		return c.checkOp()
+	case Reclaim:
+		return c.checkReclaim()
+	case Compare, Read, CollectionRead:
 		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:
 		return c.checkRaiseLevel()
@@ -81,6 +85,7 @@ func CheckKey(key []byte) error {
 
 func (c *Command) checkSizes() error {
 	switch offset := c.Kind.Offset(c.Number); {
+	case c.Kind == Collection: // an op has its own limit
 	case c.Kind == IncrementFloat && len(c.Value) > MaxNumber:
 		return tooLarge("number", len(c.Value), MaxNumber)
 	case len(c.Value) > MaxValue:

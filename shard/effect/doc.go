@@ -13,6 +13,7 @@
 //	when a record counts as expired           shard/keys/record.go (Expired)
 //	what an operation does to a value or TTL  operations.go
 //	increments; the text of floats            numbers.go
+//	an op on a collection; a wrong type       collection.go; package collection has the ops
 //	a Txn's branches and rollback; a batch    txn.go; batch.go
 //	a part of a transaction over shards       txn_part.go
 //	what a command returns; a refusal's text  outcome.go; shard/write/response.go

@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -15,6 +16,9 @@ type Store interface {
 	// Get returns the newest record of a key, or nil. It must stay valid after later writes.
 	// Commands treat an expired record as absent.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
+	// Nodes returns the nodes of the collection whose head Get has returned for a key, for the encoded
+	// op that is about to run. The result is used only until the next call of the Store.
+	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
 	// AllowsBlindWrites reports whether Write may come without a Get of its key. A plain put then
 	// reads nothing.
 	AllowsBlindWrites() bool
@@ -34,19 +38,22 @@ type Store interface {
 // Change is a new record for a key, or its deletion.
 type Change struct {
 	Key     []byte
-	Record  keys.Record // without a version
+	Record  keys.Record // without a version; the head of a new collection also without an ID
 	Deleted bool
 	// Replaced is what Get returned, even if it has expired; nil in a blind write.
 	Replaced *keys.Record
 	// Kind and Expiry are those of the command.
 	Kind   command.Kind
 	Expiry command.Expiry
+	// Op is nil unless Kind is Collection.
+	Op *OpChange
 }
 
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
-	// BytesWritten counts the bytes of the values written, even if they were rolled back.
+	// BytesWritten counts the bytes of the values and nodes written, even if they were rolled back, and
+	// of the nodes that ops have visited.
 	BytesWritten int
 	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
 	bytesRead uint64
@@ -72,7 +79,7 @@ func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 	switch {
 	case c.Kind.IsWrite():
 		return e.write(c)
-	case c.Kind == command.Read:
+	case c.Kind.IsRead():
 		return e.read(c)
 	case c.Kind == command.Reap:
 		return e.reap(c)
@@ -97,18 +104,25 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	if expired {
 		before = nil
 	}
+	if before.IsHead() && needsValue(c) {
+		return Outcome{Existed: true, Refusal: WrongType}, nil
+	}
 	held, known := holds(&c.Condition, before)
 	if !known {
 		return Outcome{Refusal: Unsupported}, nil
 	}
 	if !held || e.namesOwnVersion(&c.Condition) {
-		return Outcome{Existed: before != nil, Previous: before}, nil
+		return Outcome{Existed: before != nil, Previous: visible(before)}, nil
 	}
 	out.Existed = before != nil && c.Reads()
 	if c.ReturnPrevious {
 		out.Previous = before
 	}
-	err = e.change(c, before, stored, &out)
+	if c.Kind == command.Collection {
+		err = e.writeOp(c, before, stored, &out)
+	} else {
+		err = e.change(c, before, stored, &out)
+	}
 	return out, err
 }
 
@@ -130,7 +144,7 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	case command.IfVersion:
 		return r != nil && r.Version != 0 && r.Version == c.Version, true
 	case command.IfValue:
-		return r != nil && bytes.Equal(r.Value, c.Value), true
+		return r != nil && !r.IsHead() && bytes.Equal(r.Value, c.Value), true
 	}
 	return false, false
 }
@@ -169,12 +183,16 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	return err
 }
 
+// read returns a head like a value. Package write decides what the response shows of it.
 func (e *Evaluator) read(c *command.Command) (Outcome, error) {
+	if c.Kind == command.CollectionRead {
+		return e.readOp(c)
+	}
 	r, err := e.live(c.Key)
 	if r == nil {
 		return Outcome{Applied: true}, err
 	}
-	out := Outcome{Applied: true, Existed: true, Version: r.Version, Expiry: r.Expiry, Length: uint32(len(r.Value))}
+	out := Outcome{Applied: true, Existed: true, Type: r.Type, Version: r.Version, Expiry: r.Expiry, Length: uint32(len(r.Value))}
 	if c.ReturnPrevious {
 		out.Previous = r
 	}

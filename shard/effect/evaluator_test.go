@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -14,6 +15,8 @@ type oneRecord struct{ writes int }
 func (*oneRecord) Get([]byte) (*keys.Record, bool, error) {
 	return &keys.Record{Version: 1}, false, nil
 }
+func (*oneRecord) Nodes([]byte, *keys.Record, []byte) collection.Nodes { return nil }
+
 func (*oneRecord) AllowsBlindWrites() bool { return true }
 func (*oneRecord) Version() uint64         { return 1 }
 func (*oneRecord) Now() uint64             { return 1 }

@@ -30,7 +30,7 @@ func operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) 
 	}
 	switch c.Kind {
 	case command.Put:
-		r.Value = c.Value
+		r = keys.Record{Value: c.Value, Expiry: r.Expiry} // a string, whatever the key held
 		r.Expiry, out.Refusal = expiryOf(&c.Expiry, r.Expiry, now)
 	case command.Delete:
 		if !exists {

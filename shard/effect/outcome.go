@@ -1,6 +1,7 @@
 package effect
 
 import (
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -18,19 +19,23 @@ type Outcome struct {
 	Else bool
 
 	// Each field of this group belongs to the kinds that it names. See Result.
-	OldBit     uint8          // SetBit
-	Length     uint32         // Append, SetRange, Read: of the value afterwards
-	Deleted    uint32         // DeleteRange: the live keys that it removed
-	FailedOp   uint32         // Txn: the index of the operation that rolled it back
-	FailedHash partition.Hash // LargeTxn and parts: of the key of a comparison that failed (X18)
-	Sum        int64          // Increment
-	FloatSum   string         // IncrementFloat
-	ResumeKey  string         // DeleteRange: where the rest begins; empty at the end
-	Time       uint64         // Txn: the time from which the TTLs of its reads count
+	OldBit     uint8             // SetBit
+	Type       collection.Type   // Read, CollectionRead: of the record
+	OpRefused  collection.Reason // Collection: why its reply is an error
+	Length     uint32            // Append, SetRange, reads: of the value afterwards; Reclaim: the records done
+	Deleted    uint32            // DeleteRange: the live keys that it removed; Reclaim: the nodes
+	FailedOp   uint32            // Txn: the index of the operation that rolled it back
+	FailedHash partition.Hash    // LargeTxn and parts: of the key of a comparison that failed (X18)
+	Sum        int64             // Increment
+	FloatSum   string            // IncrementFloat
+	Reply      string            // Collection, unless it has a checksum: a collection.Reply
+	ResumeKey  string            // DeleteRange: where the rest begins; empty at the end
+	Time       uint64            // Txn: the time from which the TTLs of its reads count
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
 	Version, Expiry uint64
 	// Previous is the former record, if the command requested it or its condition did not hold.
+	// Of a CollectionRead, its value is the reply.
 	Previous *keys.Record
 	// Writes are the outcomes of a Batch, or of the branch that a Txn ran. See Operations.
 	Writes []Outcome
@@ -47,14 +52,16 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 	switch kind {
 	case command.SetBit:
 		return int64(o.OldBit), ""
-	case command.Append, command.SetRange, command.Read:
-		return int64(o.Length), ""
+	case command.Append, command.SetRange, command.Read, command.CollectionRead:
+		return int64(o.Type)<<32 | int64(o.Length), ""
+	case command.Collection:
+		return int64(o.OpRefused), o.Reply
 	case command.DeleteRange:
 		return int64(o.Deleted), o.ResumeKey
 	case command.Txn, command.LargeTxn, command.TxnDecide:
 		return int64(o.FailedHash)<<32 | int64(o.FailedOp), ""
-	case AnyKind: // at most one is set
-		return o.Sum + int64(o.Length) + int64(o.OldBit), o.FloatSum
+	case AnyKind: // only those of one kind are set
+		return o.Sum + int64(o.Type)<<32 + int64(o.Length) + int64(o.OldBit) + int64(o.OpRefused), o.FloatSum + o.Reply
 	case command.Increment:
 		return o.Sum, ""
 	case command.IncrementFloat:
@@ -69,8 +76,10 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 	switch kind {
 	case command.SetBit:
 		o.OldBit = uint8(number)
-	case command.Append, command.SetRange, command.Read:
-		o.Length = uint32(number)
+	case command.Append, command.SetRange, command.Read, command.CollectionRead:
+		o.Length, o.Type = uint32(number), collection.Type(number>>32)
+	case command.Collection:
+		o.OpRefused, o.Reply = collection.Reason(number), text
 	case command.DeleteRange:
 		o.Deleted, o.ResumeKey = uint32(number), text
 	case command.Txn, command.LargeTxn, command.TxnDecide:
@@ -96,10 +105,11 @@ func (o *Outcome) Operations(c *command.Command) []command.Command {
 	return c.Branch(o.Else)
 }
 
-// BytesReturned is the size of the previous values in the outcome.
+// BytesReturned is the size of the previous values and the replies in the outcome.
 func (o *Outcome) BytesReturned() (bytes int) {
+	bytes = len(o.Reply)
 	if o.Previous != nil {
-		bytes = len(o.Previous.Value)
+		bytes += len(o.Previous.Value)
 	}
 	for i := range o.Writes {
 		bytes += o.Writes[i].BytesReturned()
@@ -141,4 +151,13 @@ const (
 	TxnsFull
 	// PartGone: the TxnPrepare is a late duplicate, whose part has been finished (X10).
 	PartGone
+	// WrongType: the write needs a string, and the key holds a collection (C23).
+	WrongType
+	// InvalidOp: the op on a collection is malformed or breaks a limit, or it writes in a read (C5).
+	InvalidOp
+	// ReplyDiffers: the reply of an op does not have the checksum that came with it (C15).
+	ReplyDiffers
+	// ResultNotKept: the command writes a collection, and its outcome is too large for a session. It
+	// was rolled back (C12).
+	ResultNotKept
 )

@@ -88,11 +88,12 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome) (Outcome, error
 		result := Outcome{Refusal: out.Writes[i].Refusal}
 		var err error
 		switch {
-		case ops[i].Kind == command.Read:
+		case ops[i].Kind.IsRead():
 			result, err = e.read(&ops[i])
 		case i == int(out.FailedOp) && result.Refusal == 0:
+			result.Reply, result.OpRefused = out.Writes[i].Reply, out.Writes[i].OpRefused // an error, if any
 			result.Previous, err = e.live(ops[i].Key)
-			result.Existed = result.Previous != nil
+			result.Existed, result.Previous = result.Previous != nil, visible(result.Previous)
 			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
 				result.Previous = nil // the client may lack the right to read it
 			}

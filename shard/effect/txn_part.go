@@ -88,7 +88,7 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		if ops[i].Kind != command.Read || out.Writes[i].Version != 0 { // a version shows that it saw no write
+		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 { // a version shows that it saw no write
 			continue
 		}
 		read, err := e.read(&ops[i])
@@ -164,7 +164,7 @@ func (o *Outcome) silence(c *command.Command) {
 	var reads []Outcome
 	ops := c.Branch(o.Else)
 	for i := range o.Writes {
-		if ops[i].Kind == command.Read {
+		if ops[i].Kind.IsRead() {
 			reads = append(reads, o.Writes[i])
 		}
 	}
@@ -175,7 +175,7 @@ func (o *Outcome) silence(c *command.Command) {
 func onlyReads(ops []command.Command) []command.Command {
 	return slices.Collect(func(yield func(command.Command) bool) {
 		for i := range ops {
-			if ops[i].Kind == command.Read && !yield(ops[i]) {
+			if ops[i].Kind.IsRead() && !yield(ops[i]) {
 				return
 			}
 		}
@@ -185,7 +185,8 @@ func onlyReads(ops []command.Command) []command.Command {
 // trial is a Store that keeps its writes to itself, and gives them no versions.
 type trial struct {
 	Store
-	written map[string]*keys.Record // nil for a deleted key
+	written map[string]*keys.Record      // nil for a deleted key
+	nodes   map[string]map[uint64][]byte // by key and number
 }
 
 func (t *trial) Get(key []byte) (r *keys.Record, expired bool, err error) {
@@ -204,6 +205,9 @@ func (t *trial) Write(c Change) (version uint64, err error) {
 		r = &c.Record
 	}
 	t.written[string(c.Key)] = r
+	if c.Op != nil {
+		t.writeNodes(c.Key, c.Op.Written)
+	}
 	return 0, nil
 }
 
@@ -213,5 +217,6 @@ func (*trial) Savepoint()              {}
 
 func (t *trial) Rollback() error {
 	clear(t.written)
+	clear(t.nodes)
 	return nil
 }

@@ -39,7 +39,10 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 		if !found[i].record.Expired(m.state.Time) {
 			out.Deleted++
 		}
-		m.remove(found[i].key, &found[i].record, cause{kind: c.Kind})
+		removal := effect.Change{Key: found[i].key, Deleted: true, Replaced: &found[i].record, Kind: c.Kind}
+		if _, err := (records{m}).Write(removal); err != nil {
+			return effect.Outcome{}, err
+		}
 	}
 	return out, nil
 }
@@ -67,8 +70,11 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 		if err != nil {
 			return nil, err
 		}
-		// The value is not needed, and is invalid once the iterator moves.
-		found = append(found, foundRecord{bytes.Clone(key), keys.Record{Version: r.Version, Expiry: r.Expiry}})
+		if !r.IsHead() { // whose children become garbage (C8)
+			r.Value = nil
+		}
+		r.Value = bytes.Clone(r.Value) // it is invalid once the iterator moves
+		found = append(found, foundRecord{bytes.Clone(key), r})
 		stored++
 	}
 	slices.SortFunc(found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })

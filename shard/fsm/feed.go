@@ -100,6 +100,7 @@ func (f *feed) beginRecord(first uint64) {
 func (f *feed) add(w *write, version, time uint64) {
 	before := len(f.tail.changes)
 	f.tail.changes = keys.AppendChange(f.tail.changes, &keys.Change{
+		Type: w.record.Type, Op: w.cause.op,
 		Key: w.key, Value: w.record.Value, Length: len(w.record.Value) + int(w.droppedBytes), Expiry: w.record.Expiry,
 		Cause: uint8(w.cause.kind), Deleted: w.deleted, ExpiryGiven: w.cause.expiryGiven,
 	})

@@ -50,17 +50,19 @@ type Machine struct {
 	state         State
 	conf          Configuration
 	overlay       overlay
+	trees         trees
 	expiry        expiries
 	sessions      sessions
 	feed          feed
 	txns          txns
 	evaluator     effect.Evaluator // on records; it counts the bytes that the current entry writes
 	savepoint     savepoint
-	bytesReturned int    // of previous values in the current entry's outcomes
-	loaded        bool   // Load has run
-	changed       bool   // conf has changed since the last Flush
-	key           []byte // scratch
-	value         []byte // scratch
+	bytesReturned int     // of previous values in the current entry's outcomes
+	loaded        bool    // Load has run
+	changed       bool    // conf has changed since the last Flush
+	nodes         nodesOf // scratch
+	key           []byte  // scratch
+	value         []byte  // scratch
 }
 
 // NewMachine returns the machine of a replica whose space holds state s and
@@ -114,7 +116,7 @@ func (m *Machine) Apply(run *Run) error {
 			m.record(m.overlay.written[written:])
 		}
 		m.state.Applied = raftlog.Position{Index: e.Index, Term: e.Term}
-		if run.Flusher != nil && m.overlay.bytes >= MaxEffects {
+		if run.Flusher != nil && m.overlay.bytes+m.trees.bytes >= MaxEffects {
 			if err := run.Flusher.FlushEarly(m); err != nil {
 				return err
 			}
@@ -128,6 +130,7 @@ func (m *Machine) Apply(run *Run) error {
 // Flush adds the data and metadata of all applied runs to the batch (R3).
 func (m *Machine) Flush(b engine.Batch) error {
 	m.flushAll(b)
+	m.flushTrees(b)
 	b.Put(m.view.Space(), keys.State, m.state.encode())
 	m.flushExpiryCount(b)
 	m.flushSessions(b)
@@ -157,6 +160,9 @@ func (m *Machine) Load() error {
 		return nil
 	}
 	if err := m.loadExpiries(); err != nil {
+		return err
+	}
+	if err := m.loadTrees(); err != nil {
 		return err
 	}
 	if err := m.loadSessions(); err != nil {
@@ -199,6 +205,7 @@ func (m *Machine) raiseFence(f command.Fence, run *Run) {
 // Committed tells the machine that the batch has been written.
 func (m *Machine) Committed() {
 	m.overlay.clear()
+	m.trees.clear()
 	if len(m.txns.flushed) > 0 {
 		m.releaseParts()
 	}
@@ -286,6 +293,10 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out.Applied, err = true, m.trim(uint64(c.Number))
 	case command.DeleteRange:
 		out, err = m.deleteRange(c)
+	case command.Reclaim:
+		out, err = m.reclaim(c)
+	case command.Collection, command.Batch, command.Txn, command.LargeTxn:
+		out, err = m.evaluateOps(c)
 	default:
 		out, err = m.evaluator.Apply(c)
 	}

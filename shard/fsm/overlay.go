@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -8,7 +9,7 @@ import (
 // overlay holds the writes of the current batch. Most batches are never read, so the index is
 // built on the first lookup.
 //
-// A read-modify-write replaces a large value written earlier in the batch, so many small
+// A read-modify-write replaces a large value or a head written earlier in the batch, so many small
 // changes to it cost one engine write.
 type overlay struct {
 	written []write
@@ -37,6 +38,7 @@ type write struct {
 type cause struct {
 	kind        command.Kind
 	expiryGiven bool
+	op          collection.Code
 }
 
 // add appends a write.
@@ -67,11 +69,11 @@ func (o *overlay) accept() {
 // ones, as one entry may produce, are harmless.
 const largeValueBytes = 64 << 10
 
-// replace drops the value that the write at this position overwrites, if it is large.
+// replace drops the value that the write at this position overwrites, if it is large or a head.
 func (o *overlay) replace(at int) {
 	w := &o.written[at]
 	former := &o.written[w.before-1]
-	if !former.replaced && len(former.record.Value) < largeValueBytes {
+	if !former.replaced && !former.record.IsHead() && len(former.record.Value) < largeValueBytes {
 		return
 	}
 	w.former = former.former

@@ -13,8 +13,9 @@ type records struct{ m *Machine }
 
 // savepoint is what the writes of a command change in the machine.
 type savepoint struct {
-	written           int
-	sequence, indexed uint64
+	written, treeChanges int
+	sequence, indexed    uint64
+	hadNodes             bool
 }
 
 func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
@@ -26,10 +27,14 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 }
 
 // AllowsBlindWrites holds while no record has an entry in the expiry index, which a write would
-// have to remove.
-func (s records) AllowsBlindWrites() bool { return s.m.expiry.indexed == 0 }
+// have to remove, and no head can have nodes, which it would leak (C9).
+func (s records) AllowsBlindWrites() bool { return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes }
 
 func (s records) Write(c effect.Change) (uint64, error) {
+	if c.Record.IsHead() || c.Replaced.IsHead() {
+		err := s.m.writeCollection(&c)
+		return s.Version(), err
+	}
 	by := cause{kind: c.Kind, expiryGiven: c.Expiry.Timed()}
 	if c.Deleted {
 		s.m.remove(c.Key, c.Replaced, by)
@@ -47,7 +52,10 @@ func (s records) Level() level.Level { return s.m.state.Level }
 
 func (s records) Savepoint() {
 	m := s.m
-	m.savepoint = savepoint{written: len(m.overlay.written), sequence: m.state.Sequence, indexed: m.expiry.indexed}
+	m.savepoint = savepoint{
+		written: len(m.overlay.written), sequence: m.state.Sequence, indexed: m.expiry.indexed,
+		treeChanges: len(m.trees.changes), hadNodes: m.trees.hadNodes,
+	}
 }
 
 func (s records) Rollback() error {
@@ -55,6 +63,8 @@ func (s records) Rollback() error {
 	m.overlay.rollback(m.savepoint.written)
 	m.state.Sequence = m.savepoint.sequence
 	m.expiry.indexed = m.savepoint.indexed
+	m.trees.rollback(m.savepoint.treeChanges)
+	m.trees.hadNodes = m.savepoint.hadNodes
 	return nil
 }
 

@@ -37,6 +37,9 @@ type sessionEntry struct {
 	from, to                                        int // of the outcome in the data
 }
 
+// maxEntryHeadBytes bounds what precedes the outcome of an entry.
+const maxEntryHeadBytes = 8 + 5*binary.MaxVarintLen64
+
 // append adds the entry to the data of a slot.
 func (e *sessionEntry) append(b, outcome []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, e.client)

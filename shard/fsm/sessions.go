@@ -126,12 +126,27 @@ func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now ui
 		e.acknowledged = max(client.acknowledged, e.acknowledged)
 		e.last = max(client.last, e.last)
 	}
+	s.current.data = e.append(s.current.data, s.encode(c, out))
+	s.insert(s.current, &e)
+}
+
+// encode returns an outcome as it is stored, or nothing if it cannot be. It is valid until the next call.
+func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 	s.scratch = appendHashes(appendOutcome(s.scratch[:0], c, out), c, s.level)
 	if c.Kind == command.TxnDecide {
 		s.scratch = appendAttempt(s.scratch, c, out)
 	}
-	s.current.data = e.append(s.current.data, s.scratch)
-	s.insert(s.current, &e)
+	return s.scratch
+}
+
+// keeps reports whether an outcome is small enough to be stored, and whether the record of the current
+// entry has room for it.
+func (s *sessions) keeps(c *command.Command, out *effect.Outcome) (small, room bool) {
+	if out.BytesReturned() > maxOutcomeBytes {
+		return false, false
+	}
+	bytes := len(s.encode(c, out))
+	return 0 < bytes && bytes <= maxOutcomeBytes, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
 }
 
 // insert adds one entry of a slot to the table.

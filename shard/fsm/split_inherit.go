@@ -30,6 +30,9 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		state.Applied = end.At
 	}
 	m.inheritHistory(b, child)
+	if m.trees.hadNodes {
+		putHadNodes(b, child)
+	}
 	conf := Configuration{Index: state.Applied.Index}
 	for _, id := range voters {
 		conf.Voters = append(conf.Voters, uint64(id))

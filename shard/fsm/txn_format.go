@@ -186,7 +186,10 @@ func (m *Machine) readTxns() (parts [][]byte, err error) {
 // the other parts. Without those a retry could not be answered, so only the sequence is stored.
 func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []byte {
 	others := c.Step.OthersOf(out.Else).Results
-	if len(others) == 0 {
+	switch {
+	case out.Refusal == effect.ResultNotKept: // a retry must learn this refusal, which has no results
+		others = nil
+	case len(others) == 0:
 		return outcome[:0]
 	}
 	outcome[0] |= outcomeAttempt

@@ -145,6 +145,9 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 		compared.Else, compared.FailedHash = true, c.Step.Hash
 	}
 	result, err := m.evaluator.RunPart(c, compared.Else, c.Step.OthersOf(compared.Else))
+	if err == nil {
+		err = m.refuseUnkept(c, &result)
+	}
 	result.FailedHash = compared.FailedHash
 	return result, err
 }

@@ -54,13 +54,14 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if list := r.GetOpenTxns(); list != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: s.Txns().List(s.id, nowMs, list)}}
 	}
-	if r.GetGet() != nil {
-		txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(r)}}
-		response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)
-		if response.GetError() != nil {
-			return response
-		}
-		return write.FromTxn(response.GetTxn().Answers[0])
+	if fetch := r.GetFetchNodes(); fetch != nil {
+		return s.fetchNodes(fetch, nowMs)
+	}
+	if wait := r.GetWait(); wait != nil {
+		return s.wait(wait, nowMs)
+	}
+	if get := r.GetGet(); get != nil {
+		return s.get(get, nowMs)
 	}
 	c, known := write.CommandOf(r)
 	if !known {
@@ -81,6 +82,21 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	response := write.Response(&c, &out, s.id)
 	if out.Refusal == effect.SessionExpired {
 		response.GetError().NowMs = s.machine.State().Time
+	}
+	return response
+}
+
+// get serves a get as a transaction of one operation.
+func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
+	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Get{Get: r}}}}
+	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)
+	if response.GetError() != nil {
+		return response
+	}
+	response = write.FromTxn(response.GetTxn().Answers[0])
+	if got := response.GetGet(); got != nil && r.WithHead {
+		state := s.machine.State()
+		got.Level, got.NowMs = uint32(state.Level), state.Time
 	}
 	return response
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Options configures a Store. The zero value is ready for use.
@@ -70,7 +71,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 		return kvpb.ErrorResponse(d)
 	}
 	if page := r.GetScanPage(); page != nil {
-		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: s.scanPage(page)}}
+		return s.scanPage(page)
 	}
 	if page := r.GetFeedPage(); page != nil {
 		return s.feedPage(page, r.GetTarget().GetEpoch().GetGeneration())
@@ -89,7 +90,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	return response
 }
 
-func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.ScanPageResponse {
+func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.Response {
 	page := &kvpb.ScanPageResponse{}
 	size := 0
 	for record := range s.records(r.Start, r.End, r.Reverse, r.KeysOnly) {
@@ -97,14 +98,18 @@ func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.ScanPageResponse {
 			page.More = true
 			break
 		}
+		if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !r.KeysOnly && !r.WithTypes {
+			return kvpb.ErrorResponse(write.WrongType())
+		}
 		page.Records = append(page.Records, record)
 		page.Last = record.Key
 		size += record.SizeVT()
 	}
-	return page
+	return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 }
 
-// Scan returns the records of a client's scan. It ignores the page token.
+// Scan returns the records of a client's scan. It ignores the page token, and always lists
+// collections.
 func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +143,8 @@ func (s *Store) records(start, end []byte, reverse, keysOnly bool) iter.Seq[*kvp
 				continue
 			}
 			record := &kvpb.Record{Key: bytes.Clone(keys.UserKey(it.Key())), Version: stored.Version, ExpiryMs: stored.Expiry}
-			if !keysOnly {
+			record.Type = kvpb.ValueType(stored.Type)
+			if !keysOnly && !stored.IsHead() {
 				record.Value = bytes.Clone(stored.Value)
 			}
 			if !yield(record) {

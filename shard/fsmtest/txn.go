@@ -29,23 +29,28 @@ func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
 	state := s.machine.State()
 	got := &kvpb.FetchResponse{Version: state.Version()}
 	room := min(int(cmp.Or(r.MaxBytes, command.MaxTxnReturned)), command.MaxTxnReturned)
-	for _, key := range r.Keys {
+	for i, key := range r.Keys {
 		if blockers := s.Txns().BlockingRead(key, state.Time, nil); len(blockers) > 0 {
 			return kvpb.ErrorResponse(write.LockedError(blockers[0].Lock(), state.Time, s.id))
 		}
-		var read effect.Outcome
+		get := &kvpb.GetRequest{Key: key, WithTypes: true}
+		if i < len(r.Ops) {
+			get.Op = r.Ops[i]
+		}
+		response := s.get(get, nowMs)
+		if response.GetError() != nil {
+			return response
+		}
+		read := response.GetGet()
+		if r.OmitValues || len(read.Value) > room {
+			read.Value = nil
+		}
+		room -= len(read.Value)
 		stamp := s.Txns().LastRemoval(key)
 		if record := s.record(key); record != nil {
 			stamp = record.Version
-			if !record.Expired(state.Time) {
-				read = effect.Outcome{Existed: true, Version: record.Version, Expiry: record.Expiry, Length: uint32(len(record.Value))}
-			}
-			if read.Existed && !r.OmitValues && len(record.Value) <= room {
-				read.Previous = record
-				room -= len(record.Value)
-			}
 		}
-		got.Records = append(got.Records, write.ReadResponse(&read, state.Time))
+		got.Records = append(got.Records, read)
 		got.Stamps = append(got.Stamps, stamp)
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: got}}

@@ -3,6 +3,8 @@ package keys
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // MaxChangeValue is the largest value that a Change holds, in bytes. It belongs to the feature
@@ -21,18 +23,24 @@ type Change struct {
 	Cause       uint8
 	Deleted     bool
 	ExpiryGiven bool // by the command
+	// Type is that of the new record, or of the collection that an op has deleted. A collection has no
+	// value here. Op is the code of the op that made the change, if one did (C21).
+	Type collection.Type
+	Op   collection.Code
 }
 
 // A change is encoded as follows. Integers are unsigned varints. Its version follows from its place.
 //
 //	cause u8, flags u8
+//	type u8 and op u8, if flagged
 //	length, key
 //	expiry, if flagged
-//	unless deleted: the value's length, and the value unless it is large
+//	for a string that is not deleted: the value's length, and the value unless it is large
 const (
 	changeDeleted = 1 << iota
 	changeExpires
 	changeExpiryGiven
+	changeOfCollection
 )
 
 var errShortChange = errors.New("a change ends early")
@@ -49,13 +57,17 @@ func AppendChange(b []byte, c *Change) []byte {
 	if c.ExpiryGiven {
 		flags |= changeExpiryGiven
 	}
-	b = append(b, c.Cause, flags)
+	if c.Type == collection.String && c.Op == 0 {
+		b = append(b, c.Cause, flags)
+	} else {
+		b = append(b, c.Cause, flags|changeOfCollection, byte(c.Type), byte(c.Op))
+	}
 	b = binary.AppendUvarint(b, uint64(len(c.Key)))
 	b = append(b, c.Key...)
 	if c.Expiry != 0 {
 		b = binary.AppendUvarint(b, c.Expiry)
 	}
-	if c.Deleted {
+	if c.Deleted || c.Type != collection.String {
 		return b
 	}
 	b = binary.AppendUvarint(b, uint64(c.Length))
@@ -72,7 +84,15 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	flags := b[1]
 	*c = Change{Cause: b[0], Deleted: flags&changeDeleted != 0, ExpiryGiven: flags&changeExpiryGiven != 0}
-	length, b, ok := cutUvarint(b[2:])
+	b = b[2:]
+	if flags&changeOfCollection != 0 {
+		if len(b) < 2 {
+			return nil, errShortChange
+		}
+		c.Type, c.Op = collection.Type(b[0]), collection.Code(b[1])
+		b = b[2:]
+	}
+	length, b, ok := cutUvarint(b)
 	if !ok || length > uint64(len(b)) {
 		return nil, errShortChange
 	}
@@ -82,7 +102,7 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 			return nil, errShortChange
 		}
 	}
-	if c.Deleted {
+	if c.Deleted || c.Type != collection.String {
 		return b, nil
 	}
 	length, b, ok = cutUvarint(b)

@@ -5,7 +5,9 @@
 //
 //	'c' + number              changes, for watches (feed.go)
 //	'd' + user key            a record, in raw key order
+//	'g' + version + ...       garbage: unreachable nodes of a collection (collection.go)
 //	'm' + name                the state machine's metadata
+//	'n' + hash + ...          a node of a collection (collection.go)
 //	's' + index               the outcomes of an entry's session writes
 //	't' + ...                 prepared parts and decisions of transactions (txn.go)
 //	'x' + expiry + user key   when a record expires, in order of time
@@ -26,7 +28,9 @@ type Prefix byte
 const (
 	History Prefix = 'c'
 	Data    Prefix = 'd'
+	Garbage Prefix = 'g'
 	Meta    Prefix = 'm'
+	Nodes   Prefix = 'n'
 	Session Prefix = 's'
 	Txn     Prefix = 't'
 	Expiry  Prefix = 'x'
@@ -50,6 +54,8 @@ var (
 	ExpiryCount = []byte{byte(Meta), 'x'}
 	// HistoryBounds says whether changes are recorded, and which are stored under History.
 	HistoryBounds = []byte{byte(Meta), 'h'}
+	// HadNodes is present, with the value 1, once the shard or an ancestor has stored a node (C9).
+	HadNodes = []byte{byte(Meta), 'n'}
 )
 
 // AppendData appends the engine key of a user key to b.

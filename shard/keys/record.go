@@ -4,32 +4,49 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Record is the value of a key at one version.
+// Record is the value of a key at one version: a string, or the head of a collection (C1).
 type Record struct {
+	// Value is the string, or the body of the head, which belongs to package collection.
 	Value   []byte
 	Version uint64
 	// Expiry in ms since 1970 of the shard's time, 0 for never.
 	Expiry uint64
+	// Collection is the ID in the keys of a head's nodes.
+	Collection uint64
+	Type       collection.Type
 }
 
-const recordFormat = 1 // u8 format, u64 version, uvarint expiry, value
+const (
+	stringFormat = 1 // u8 format, u64 version, uvarint expiry, value
+	headFormat   = 2 // u8 format, u64 version, uvarint expiry, u8 type, u64 collection ID, body
+)
+
+// IsHead reports whether the record, which may be nil, is that of a collection.
+func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String }
 
 // Expired reports whether the record has expired at shard time now.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
 // AppendRecord encodes a record.
 func AppendRecord(b []byte, r Record) []byte {
-	b = append(b, recordFormat)
+	start := len(b)
+	b = append(b, stringFormat)
 	b = binary.LittleEndian.AppendUint64(b, r.Version)
 	b = binary.AppendUvarint(b, r.Expiry)
+	if r.IsHead() {
+		b[start] = headFormat
+		b = binary.LittleEndian.AppendUint64(append(b, byte(r.Type)), r.Collection)
+	}
 	return append(b, r.Value...)
 }
 
 // ParseRecord decodes a record; its value points into b.
 func ParseRecord(b []byte) (Record, error) {
-	if err := CheckFormat(b, recordFormat); err != nil {
+	if err := CheckFormat(b, headFormat); err != nil {
 		return Record{}, fmt.Errorf("record: %w", err)
 	}
 	if len(b) < 10 {
@@ -39,7 +56,17 @@ func ParseRecord(b []byte) (Record, error) {
 	if n <= 0 {
 		return Record{}, errors.New("record: no expiry")
 	}
-	return Record{Version: binary.LittleEndian.Uint64(b[1:]), Expiry: expiry, Value: b[9+n:]}, nil
+	r := Record{Version: binary.LittleEndian.Uint64(b[1:]), Expiry: expiry, Value: b[9+n:]}
+	if b[0] == stringFormat {
+		return r, nil
+	}
+	rest := r.Value
+	if len(rest) < 1+8 || collection.Type(rest[0]) == collection.String {
+		return Record{}, errors.New("record: a head without a type or an ID")
+	}
+	r.Type, r.Collection = collection.Type(rest[0]), binary.LittleEndian.Uint64(rest[1:])
+	r.Value = rest[1+8:]
+	return r, nil
 }
 
 // ErrNewerFormat marks data that a later version wrote. Such data is not corrupt.

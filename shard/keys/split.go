@@ -15,6 +15,10 @@ func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
 		return partition.Of(key[expiryHeadBytes:]), true
 	}
+	if k, ok := ParseTreeKey(key); ok {
+		hash, _ = k.Owner()
+		return hash, true
+	}
 	hash, _, hashed = ParseDecision(key)
 	return hash, hashed
 }

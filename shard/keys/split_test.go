@@ -14,7 +14,9 @@ import (
 // A split would silently drop the records under a prefix that it does not know.
 func TestASplitKnowsEveryPrefix(t *testing.T) {
 	user := []byte("{tag}key")
+	node, garbage := NodeKey(partition.Of(user), 7, 2), GarbageKey(9, partition.Of(user), 7)
 	hashed := map[string][]byte{
+		"Nodes": node[:], "Garbage": garbage[:],
 		"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user), "Txn": AppendDecision(nil, partition.Of(user), [16]byte{1}),
 	}
 	// Package fsm decides on these.

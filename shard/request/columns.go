@@ -28,7 +28,7 @@ func failRead(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 
 // Get.
 
-func checkGet(r *kvpb.Request) *kvpb.ErrorDetail { return CheckKey(getKey(r)) }
+func checkGet(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckGet(r.GetGet()) }
 func getKey(r *kvpb.Request) []byte              { return r.GetGet().GetKey() }
 func getStale(r *kvpb.Request) *kvpb.Stale       { return r.GetGet().GetStale() }
 func getValueBytes(r *kvpb.Response) int         { return len(r.GetGet().GetValue()) }
@@ -40,10 +40,10 @@ func checkWrite(r *kvpb.Request) *kvpb.ErrorDetail {
 	return w.Check()
 }
 
-func writeKey(r *kvpb.Request) []byte      { return write.Of(r).Key }
-func isDelete(r *kvpb.Request) bool        { return r.GetDelete() != nil }
-func writeValueBytes(r *kvpb.Response) int { return previousBytes(r) }
-func previousBytes(a write.Answer) int     { return len(write.ResultOf(a).Previous.GetValue()) }
+func writeKey(r *kvpb.Request) []byte       { return write.Of(r).Key }
+func writeOnlyDeletes(r *kvpb.Request) bool { return addsNoData(r) }
+func writeValueBytes(r *kvpb.Response) int  { return previousBytes(r) }
+func previousBytes(a write.Answer) int      { return len(write.ResultOf(a).Previous.GetValue()) }
 
 func writeMatches(r *kvpb.Request, got *kvpb.Response) bool {
 	return write.ResultOf(got).Op == write.Of(r).Op
@@ -58,7 +58,7 @@ func omitPrevious(r *kvpb.Response, _ func() *kvpb.ErrorDetail) {
 func checkBatch(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckBatch(r.GetBatchWrite()) }
 
 func batchOnlyDeletes(r *kvpb.Request) bool {
-	return !slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return w.GetDelete() == nil })
+	return !slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return !addsNoData(w) })
 }
 
 func batchParts(r *kvpb.Request) (all, run int) {
@@ -94,7 +94,7 @@ func txnOnlyDeletes(r *kvpb.Request) bool {
 	return !slices.ContainsFunc(t.GetThenOps(), storesData) && !slices.ContainsFunc(t.GetElseOps(), storesData)
 }
 
-func storesData(op *kvpb.TxnOp) bool { return op.GetGet() == nil && op.GetWrite().GetDelete() == nil }
+func storesData(op *kvpb.TxnOp) bool { return op.GetGet() == nil && !addsNoData(op.GetWrite()) }
 
 func txnParts(r *kvpb.Request) (all, run int) {
 	t := TxnOf(r)

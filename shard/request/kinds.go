@@ -23,7 +23,7 @@ type Kind uint8
 const (
 	// Unknown has no operation that this build knows. Routers and stores refuse it.
 	Unknown Kind = iota
-	// Get reads one key.
+	// Get reads one key, or runs an op that only reads its collection.
 	Get
 	// Write is any operation on one key; package write tells them apart.
 	Write
@@ -57,6 +57,12 @@ const (
 	CutStep
 	// PinPage is ScanPage of a shard as it was at a cut.
 	PinPage
+	// PinGet is Get from a shard as it was at a cut.
+	PinGet
+	// FetchNodes reads nodes of a collection, for a router that runs an op (C14).
+	FetchNodes
+	// Wait is answered when a key has changed (C19).
+	Wait
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -88,6 +94,12 @@ func KindOf(r *kvpb.Request) Kind {
 		return CutStep
 	case *kvpb.Request_PinPage:
 		return PinPage
+	case *kvpb.Request_PinGet:
+		return PinGet
+	case *kvpb.Request_FetchNodes:
+		return FetchNodes
+	case *kvpb.Request_Wait:
+		return Wait
 	case *kvpb.Request_LargeTxn:
 		return LargeTxn
 	case *kvpb.Request_TxnPrepare:
@@ -130,6 +142,12 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return CutStep
 	case *kvpb.Response_PinPage:
 		return PinPage
+	case *kvpb.Response_PinGet:
+		return PinGet
+	case *kvpb.Response_FetchNodes:
+		return FetchNodes
+	case *kvpb.Response_Wait:
+		return Wait
 	case *kvpb.Response_LargeTxn:
 		return LargeTxn
 	case *kvpb.Response_TxnPrepare:
@@ -185,7 +203,7 @@ var kinds = [NumKinds]row{
 	},
 	Write: { // named after its operation
 		public: true,
-		check:  checkWrite, key: writeKey, writes: always, onlyDeletes: isDelete, stale: neverStale, parts: noParts,
+		check:  checkWrite, key: writeKey, writes: always, onlyDeletes: writeOnlyDeletes, stale: neverStale, parts: noParts,
 		matches: writeMatches, valueBytes: writeValueBytes, omitValues: omitPrevious,
 	},
 	BatchWrite: {
@@ -222,6 +240,21 @@ var kinds = [NumKinds]row{
 		name: "pin_page", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: pinValueBytes, omitValues: failRead,
+	},
+	PinGet: {
+		name: "pin_get", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: pinGetValueBytes, omitValues: failRead,
+	},
+	FetchNodes: {
+		name: "fetch_nodes", isRead: true,
+		check: noCheck, key: fetchNodesKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: nodesValueBytes, omitValues: failRead,
+	},
+	Wait: {
+		name: "wait", isRead: true,
+		check: noCheck, key: waitKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
 	LargeTxn: {
 		name:  "large_txn",

@@ -12,12 +12,15 @@ func Name(r *kvpb.Request) string {
 	if kind == Write {
 		return write.Of(r).Op.Name()
 	}
+	if len(r.GetGet().GetOp()) > 0 {
+		return opReadName
+	}
 	return kinds[kind].name
 }
 
 // Names lists every Name.
 func Names() []string {
-	names := command.Names()
+	names := append(command.Names(), opReadName)
 	for _, kind := range kinds {
 		if kind.name != "" {
 			names = append(names, kind.name)
@@ -26,8 +29,17 @@ func Names() []string {
 	return names
 }
 
-// Check refuses a client's request if it is incomplete, exceeds a limit or is not of a public kind.
+// Check refuses a client's request if it is incomplete, exceeds a limit, or has a kind or a part that
+// only routers may send.
 func Check(r *kvpb.Request) *kvpb.ErrorDetail {
+	if hasInternals(r) {
+		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "ops and heads of collections are internal: use the Redis protocol, or Dump and Load")
+	}
+	return CheckOwn(r)
+}
+
+// CheckOwn is Check for a request that the router has built. It may have ops and ask for heads.
+func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {
 	kind := &kinds[KindOf(r)]
 	switch {
 	case r.Call == nil:

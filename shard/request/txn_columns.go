@@ -75,7 +75,7 @@ func prepareValueBytes(r *kvpb.Response) int {
 
 func branchValueBytes(b *kvpb.TxnBranch) (n int) {
 	for _, result := range b.GetResults() {
-		n += len(result.GetPrevious().GetValue()) + len(result.GetUnchanged().GetPrevious().GetValue())
+		n += len(result.GetPrevious().GetValue()) + len(result.GetUnchanged().GetPrevious().GetValue()) + len(result.GetText())
 	}
 	return n
 }

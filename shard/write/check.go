@@ -25,6 +25,8 @@ func (w *Write) Check() *kvpb.ErrorDetail {
 		return invalid("the expiry is empty: give ttl_ms from 1, at_ms, keep=true or never=true, or leave it out")
 	case w.Condition != nil && isEmpty(w.Condition):
 		return invalid("the condition is empty: give absent=true, present=true, a version or a value, or leave it out")
+	case w.Op == command.Collection:
+		return checkOp(w.Value)
 	}
 	return nil
 }

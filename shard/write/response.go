@@ -53,8 +53,8 @@ func txnResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *
 		switch got := &out.Writes[i]; {
 		case got.Refusal != 0:
 			answers[i].Is = &kvpb.TxnAnswer_Error{Error: refused(got.Refusal, shard)}
-		case ops[i].Kind == command.Read:
-			answers[i].Is = &kvpb.TxnAnswer_Get{Get: ReadResponse(got, out.Time)}
+		case ops[i].Kind.IsRead():
+			answers[i] = getAnswer(&ops[i], ReadResponse(got, out.Time))
 		default:
 			result := resultOf(&ops[i], got)
 			answers[i].Is = &kvpb.TxnAnswer_Write{Write: result.BatchItem()}
@@ -64,9 +64,9 @@ func txnResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *
 }
 
 // ReadResponse reports the outcome of a Read, with a TTL that counts from nowMs. A record that
-// was found has at least 1 ms left.
+// was found has at least 1 ms left. It shows a head as a value; AnswerGet is for clients.
 func ReadResponse(out *effect.Outcome, nowMs uint64) *kvpb.GetResponse {
-	got := &kvpb.GetResponse{Found: out.Existed, Version: out.Version, ExpiryMs: out.Expiry, Length: uint64(out.Length)}
+	got := &kvpb.GetResponse{Found: out.Existed, Type: kvpb.ValueType(out.Type), Version: out.Version, ExpiryMs: out.Expiry, Length: uint64(out.Length)}
 	if out.Previous != nil {
 		got.Value = out.Previous.Value
 	}
@@ -98,7 +98,7 @@ func resultOf(c *command.Command, out *effect.Outcome) Result {
 	result := Result{Op: c.Kind, Applied: out.Applied, Existed: out.Existed, Version: out.Version, ExpiryMs: out.Expiry}
 	result.Number, result.Text = out.Result(c.Kind)
 	if was := out.Previous; was != nil {
-		result.Previous = &kvpb.Record{Key: c.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry}
+		result.Previous = &kvpb.Record{Key: c.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry, Type: kvpb.ValueType(was.Type)}
 	}
 	return result
 }
@@ -140,6 +140,14 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v holds as many open transactions as it may: retry", shard)
 	case effect.PartGone:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v no longer accepts this attempt at the transaction: retry", shard)
+	case effect.WrongType:
+		return WrongType()
+	case effect.InvalidOp:
+		return invalid("the operation on the collection is malformed or exceeds a limit, and had no effect")
+	case effect.ReplyDiffers:
+		return invalid("the store's result of an operation on a collection differs from the router's, so nothing was written: run one release on both")
+	case effect.ResultNotKept:
+		return resultNotKept()
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

@@ -39,7 +39,7 @@ func TxnKeys(r *kvpb.TxnRequest) iter.Seq2[[]byte, bool] {
 		}
 		for _, branch := range [...][]*kvpb.TxnOp{r.GetThenOps(), r.GetElseOps()} {
 			for _, op := range branch {
-				if w := ofTxnOp(op); !yield(w.Key, w.Op != command.Read) {
+				if w := ofTxnOp(op); !yield(w.Key, !w.Op.IsRead()) {
 					return
 				}
 			}
@@ -145,18 +145,18 @@ func checkCompare(compare *kvpb.Compare) *kvpb.ErrorDetail {
 
 func checkTxnOp(op *kvpb.TxnOp) *kvpb.ErrorDetail {
 	switch w := ofTxnOp(op); {
-	case w.Op != command.Read:
+	case !w.Op.IsRead():
 		return w.Check()
 	case op.GetGet().Stale != nil:
 		return invalid("a read in a transaction cannot be stale")
 	default:
-		return Refusal(command.CheckKey(w.Key))
+		return CheckGet(op.GetGet())
 	}
 }
 
 func ofTxnOp(op *kvpb.TxnOp) Write {
 	if get := op.GetGet(); get != nil {
-		return Write{Op: command.Read, Key: get.Key, ReturnPrevious: !get.OmitValue}
+		return ofGet(get)
 	}
 	return Of(op.GetWrite())
 }

@@ -72,7 +72,7 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Divisi
 	for _, succeeded := range [...]bool{true, false} {
 		for i, op := range branchOf(d.whole.Txn, succeeded) {
 			w := ofTxnOp(op)
-			partOf(w.Key, w.Op != command.Read).add(op, uint32(i), succeeded)
+			partOf(w.Key, !w.Op.IsRead()).add(op, uint32(i), succeeded)
 		}
 	}
 	home.Hash = homeHash
@@ -146,10 +146,14 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 	for _, r := range b.Results {
 		returned += len(r.Previous.GetValue())
 	}
+	hasOps := false
+	for _, p := range d.Parts[1:] {
+		hasOps = hasOps || slices.ContainsFunc(branchOf(p.Message.Txn, succeeded), isOp)
+	}
 	if b.TooLarge || returned > command.MaxTxnReturned {
 		returned = command.MaxTxnReturned + 1
 	}
-	m := &kvpb.TxnOthers{Refused: !b.Applied, ReturnedBytes: uint32(returned)}
+	m := &kvpb.TxnOthers{Refused: !b.Applied, HasOps: hasOps, ReturnedBytes: uint32(returned)}
 	if size := b.SizeVT(); d.writes && size < command.MaxOthersBytes {
 		m.Results = make([]byte, 1+size)
 		m.Results[0] = othersFormat
@@ -158,6 +162,8 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 	}
 	return m
 }
+
+func isOp(op *kvpb.TxnOp) bool { return Of(op.GetWrite()).Op == command.Collection }
 
 // others joins what a branch does in all parts but the home's. Its indexes are those of the whole
 // branch.

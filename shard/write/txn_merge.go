@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
@@ -26,6 +25,9 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 		return kvpb.ErrorResponse(lost)
 	default:
 		return nil
+	}
+	if outcome.Home.GetResultNotKept() {
+		return kvpb.ErrorResponse(refused(effect.ResultNotKept, d.Parts[0].Shard))
 	}
 	if outcome.Home.GetTooLarge() {
 		return kvpb.ErrorResponse(refused(effect.TxnTooLarge, d.Parts[0].Shard))
@@ -132,16 +134,18 @@ func (d *Division) answer(op *kvpb.TxnOp, r *kvpb.TxnResult) *kvpb.TxnAnswer {
 	switch {
 	case r.Refusal != 0:
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: refused(effect.Refusal(r.Refusal), d.Parts[0].Shard)}}
-	case w.Op == command.Read && r.Previous.GetValueOmitted():
+	case w.Op.IsRead() && r.Previous.GetValueOmitted():
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_BUSY, "the router had no memory for the value")}}
-	case w.Op == command.Read:
-		got := ReadResponse(&effect.Outcome{Existed: r.Existed, Version: r.Version, Expiry: r.ExpiryMs, Length: uint32(r.Number)}, r.TimeMs)
+	case w.Op.IsRead():
+		c, out := ReadOf(op.GetGet()), effect.Outcome{Existed: r.Existed, Version: r.Version, Expiry: r.ExpiryMs}
+		out.SetResult(c.Kind, r.Number, "")
+		got := ReadResponse(&out, r.TimeMs)
 		got.Value = r.Previous.GetValue()
-		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
+		return getAnswer(&c, got)
 	}
 	result := Result{Op: w.Op, Applied: r.Applied, Existed: r.Existed, Version: r.Version, ExpiryMs: r.ExpiryMs, Number: r.Number, Text: string(r.Text)}
 	if was := r.Previous; was != nil {
-		result.Previous = &kvpb.Record{Key: w.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.ExpiryMs, ValueOmitted: was.ValueOmitted}
+		result.Previous = &kvpb.Record{Key: w.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.ExpiryMs, ValueOmitted: was.ValueOmitted, Type: was.Type}
 	}
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: result.BatchItem()}}
 }

@@ -65,7 +65,7 @@ func partCommand(kind command.Kind, part *kvpb.TxnPart, step *command.Step) (c c
 
 func decideStep(m *kvpb.TxnDecideRequest) *command.Step {
 	others := func(o *kvpb.TxnOthers) command.Others {
-		return command.Others{Refused: o.GetRefused(), ReturnedBytes: o.GetReturnedBytes(), Results: o.GetResults()}
+		return command.Others{Refused: o.GetRefused(), HasOps: o.GetHasOps(), ReturnedBytes: o.GetReturnedBytes(), Results: o.GetResults()}
 	}
 	step := &command.Step{
 		Attempt: AttemptOf(m.GetAttempt()), Else: m.GetOthersFailed(), Hash: partition.Hash(m.GetFailedHash()),
@@ -118,6 +118,7 @@ func branchMessage(b *effect.Branch) *kvpb.TxnBranch {
 		return nil
 	}
 	m := &kvpb.TxnBranch{Applied: b.Applied, FailedOp: b.FailedOp, TooLarge: b.Refusal != 0, Results: make([]*kvpb.TxnResult, len(b.Writes))}
+	m.ResultNotKept = b.Refusal == effect.ResultNotKept
 	for i := range b.Writes {
 		m.Results[i] = resultMessage(&b.Writes[i], b.Time)
 		if unchanged, differs := b.Unchanged[i]; differs {
@@ -138,7 +139,7 @@ func resultMessage(out *effect.Outcome, nowMs uint64) *kvpb.TxnResult {
 		m.TimeMs = nowMs
 	}
 	if was := out.Previous; was != nil {
-		m.Previous = &kvpb.Record{Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry}
+		m.Previous = &kvpb.Record{Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry, Type: kvpb.ValueType(was.Type)}
 	}
 	return m
 }

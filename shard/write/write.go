@@ -22,6 +22,7 @@
 //	which write or batch is valid; which Txn  check.go; txn.go
 //	size limits of keys, values and batches   shard/command/command.go
 //	a response; the text of a refusal         response.go
+//	ops on collections; a get of a head       collection.go
 //	transactions over shards                  txn_steps.go, txn_divide.go, txn_merge.go
 package write
 
@@ -39,6 +40,7 @@ type Write struct {
 	// Op defines the meaning of Value and Number. Zero means no write.
 	Op             command.Kind
 	ReturnPrevious bool
+	heads          command.Heads   // Read only
 	When           kvpb.ExpireWhen // Expire only
 	Key            []byte
 	Value          []byte
@@ -111,6 +113,7 @@ func (w *Write) fill(c *command.Command) {
 	c.Key = w.Key
 	c.Value = w.Value
 	c.Number = w.Number
+	c.Heads = w.heads
 	c.ReturnPrevious, c.When = w.ReturnPrevious, command.When(min(uint32(w.When), math.MaxUint8))
 	switch is := w.Condition.GetIs().(type) {
 	case *kvpb.Condition_Absent:

@@ -93,9 +93,9 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 6", "feature level 6"},
+		"miruvor-pd": {"etcd records format 7", "feature level 7"},
 		"miruvor-kvnode": {
-			"RocksDB 7.", "log entries format 7", "log files format 1", "store records format 1",
+			"RocksDB 7.", "log entries format 8", "log files format 1", "store records format 1",
 			"applied state format 3", "database format 2",
 		},
 	} {

@@ -153,7 +153,7 @@ func (f *flight) lost(why *kvpb.ErrorDetail) {
 func (f *flight) handleError(d *kvpb.ErrorDetail) {
 	r := f.router
 	r.cache.Hint(f.route.Shard, d.Leader)
-	if d.Reason.IsOutcome() {
+	if d.IsOutcome() {
 		f.doubt = nil
 	}
 	switch d.Reason {

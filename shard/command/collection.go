@@ -1,0 +1,63 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// MaxReclaim bounds both the garbage records that one Reclaim names and the nodes that it deletes (C8).
+const MaxReclaim = 256
+
+// maxReclaimBytes bounds the keys in a Reclaim, whose layout belongs to package keys.
+const maxReclaimBytes = 32 * MaxReclaim
+
+// Heads says how a Read reports a key that holds a collection.
+type Heads uint8
+
+const (
+	// RefuseHeads fails the read if it asks for the value.
+	RefuseHeads Heads = iota
+	// OmitHeads reports the type and no value.
+	OmitHeads
+	// ReturnHeads reports the head as the value.
+	ReturnHeads
+)
+
+// checkOp checks a Collection or a CollectionRead. It leaves the op to the evaluator: a bad one
+// must be refused, whereas an invalid command would make its whole entry malformed (C5).
+func (c *Command) checkOp() error {
+	switch {
+	case len(c.Value) > collection.MaxOp:
+		return tooLarge("operation on a collection", len(c.Value), collection.MaxOp)
+	case c.ReturnPrevious || c.Condition.Guard == IfValue:
+		return errors.New("a collection has no value to return or to compare")
+	}
+	return CheckKey(c.Key)
+}
+
+func (c *Command) checkReclaim() error {
+	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {
+		return errors.New("reclaiming takes no key, condition or session, and returns nothing")
+	}
+	if len(c.Value) == 0 || len(c.Value) > maxReclaimBytes {
+		return fmt.Errorf("reclaiming takes the keys of 1 to %d garbage records", MaxReclaim)
+	}
+	return nil
+}
+
+// HasOps reports whether a command is a Collection, or has one in the batch or the branch that it
+// runs. For a TxnDecide, the other parts count too.
+func (c *Command) HasOps(otherwise bool) bool {
+	writes := c.Writes
+	if c.Kind.HasBranches() {
+		writes = c.Branch(otherwise)
+	}
+	for i := range writes {
+		if writes[i].Kind == Collection {
+			return true
+		}
+	}
+	return c.Kind == Collection || c.Step != nil && c.Step.OthersOf(otherwise).HasOps
+}

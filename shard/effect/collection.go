@@ -1,0 +1,166 @@
+package effect
+
+import (
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// OpChange is what an op on a collection changes besides the head.
+type OpChange struct {
+	// Encoded is the op, and Code its code.
+	Encoded []byte
+	Code    collection.Code
+	// Created is set if the head is that of a new collection, which replaces whatever the key held.
+	Created bool
+	Reply   collection.Reply
+	// Changes are empty if the op deletes the collection.
+	tree.Changes
+}
+
+// writeOp executes a Collection whose condition holds, and completes its outcome (C6). stored is the
+// key's record; before is the same, or nil if it has expired.
+//
+// Every change gives the head a new version, even one that leaves its bytes as they are. That version
+// thus stands for the whole collection: in comparisons, for readers of nodes, and in the history.
+func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
+	op, invalid := collection.ParseOp(c.Value)
+	if invalid != nil {
+		out.Refusal = InvalidOp
+		return nil
+	}
+	result, err := e.runOp(c, &op, before)
+	if err != nil {
+		return err
+	}
+	switch expected := uint64(c.Number); {
+	case expected == 0:
+		out.Reply = string(result.Reply)
+	case expected != result.Reply.Checksum(): // C15
+		out.Refusal = ReplyDiffers
+		return nil
+	}
+	out.Applied, out.OpRefused = result.Refused == 0, result.Refused
+	if before != nil {
+		out.Version, out.Expiry = before.Version, before.Expiry
+	}
+	if result.Effect == collection.Unchanged {
+		return nil
+	}
+	change := changeOf(c, &result, before)
+	change.Replaced = stored
+	e.BytesWritten += len(result.Body)
+	for i := range result.Written {
+		e.BytesWritten += len(result.Written[i].Data)
+	}
+	out.Expiry = change.Record.Expiry
+	out.Version, err = e.Store.Write(change)
+	return err
+}
+
+// changeOf turns the result of an op that has changed something into the change of its key.
+func changeOf(c *command.Command, result *collection.Result, before *keys.Record) Change {
+	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted}
+	change.Op = &OpChange{
+		Encoded: c.Value, Code: collection.CodeOf(c.Value), Created: result.Effect == collection.Created,
+		Reply: result.Reply, Changes: result.Changes,
+	}
+	if !change.Deleted {
+		change.Record = keys.Record{Value: result.Body, Type: result.Type}
+	}
+	if result.Effect == collection.Updated {
+		change.Record.Collection, change.Record.Expiry = before.Collection, before.Expiry
+	}
+	return change
+}
+
+// readOp executes a CollectionRead. Its reply, which may be an error, takes the place of a value.
+func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
+	op, invalid := collection.ParseOp(c.Value)
+	if invalid != nil || op.Code.Writes() {
+		return Outcome{Refusal: InvalidOp}, nil
+	}
+	r, err := e.live(c.Key)
+	if err != nil {
+		return Outcome{}, err
+	}
+	result, err := e.runOp(c, &op, r)
+	if err != nil {
+		return Outcome{}, err
+	}
+	out := Outcome{Applied: true, Length: uint32(len(result.Reply)), Previous: &keys.Record{Value: result.Reply}}
+	if r != nil {
+		out.Existed, out.Type = true, r.Type
+		out.Version, out.Expiry = r.Version, r.Expiry
+	}
+	return out, nil
+}
+
+// runOp runs an op on a live record, or on nil. The store's time has decided which, never the op's:
+// an op with an older time would otherwise revive an expired key (C5).
+func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
+	s := collection.Stored{Now: e.Store.Now()}
+	if r != nil {
+		s.Exists, s.Type = true, r.Type
+	}
+	if r.IsHead() {
+		s.Body, s.Nodes = r.Value, e.Store.Nodes(c.Key, r, c.Value)
+	}
+	result, err := collection.Run(op, s)
+	e.BytesWritten += result.Visited // C11
+	return result, err
+}
+
+// needsValue reports whether a write needs the value that it replaces, which a collection lacks (C23).
+func needsValue(c *command.Command) bool {
+	switch c.Kind {
+	case command.Put, command.Delete, command.Expire, command.Collection:
+		return c.ReturnPrevious || c.Condition.Guard == command.IfValue
+	default:
+		return true
+	}
+}
+
+// visible returns a record, or nil, as a failed condition reports it: a head without its body.
+func visible(r *keys.Record) *keys.Record {
+	if !r.IsHead() {
+		return r
+	}
+	return &keys.Record{Type: r.Type, Version: r.Version, Expiry: r.Expiry}
+}
+
+// trialNodes are the nodes of one key in a trial. A collection that the trial has created has no ID,
+// and needs none: it writes each node before it reads it.
+type trialNodes struct {
+	written map[uint64][]byte
+	stored  collection.Nodes
+}
+
+func (n trialNodes) Node(number uint64) ([]byte, error) {
+	if data, written := n.written[number]; written {
+		return data, nil
+	}
+	return n.stored.Node(number)
+}
+
+func (t *trial) Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes {
+	return trialNodes{written: t.nodes[string(key)], stored: t.Store.Nodes(key, head, op)}
+}
+
+func (t *trial) writeNodes(key []byte, nodes []tree.Node) {
+	if len(nodes) == 0 {
+		return
+	}
+	if t.nodes == nil {
+		t.nodes = map[string]map[uint64][]byte{}
+	}
+	written := t.nodes[string(key)]
+	if written == nil {
+		written = map[uint64][]byte{}
+		t.nodes[string(key)] = written
+	}
+	for _, node := range nodes {
+		written[node.Number] = node.Data
+	}
+}

@@ -1,0 +1,149 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// trees is the part of the overlay for the nodes and the garbage of collections (C6).
+//
+// These records take no version of their own and are no changes for watches, so they stay apart from
+// the writes of user keys. Each change remembers the one that it replaces: a rollback then only cuts
+// off the end of the list, and a batch writes a node once, however many of its ops have changed it.
+//
+// Invariants:
+//
+//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record.
+//     A head and its changes to nodes and garbage are therefore staged, rolled back and committed together.
+//   - No node has a version above that of the head which leads to it (C7).
+//   - hadNodes is true if any node is stored (C9).
+type trees struct {
+	changes []treeChange
+	newest  map[keys.TreeKey]int // the last position of each key in changes
+	bytes   int                  // of the data in changes
+
+	hadNodes       bool
+	hadNodesStored bool
+	newGarbage     bool // see TakeGarbage
+}
+
+// treeChange writes or deletes a node or a garbage record.
+type treeChange struct {
+	key     keys.TreeKey
+	deleted bool
+	// data is a node without its version, or the whole value of a garbage record.
+	data    []byte
+	version uint64
+	// before is the 1-based position of the change that this one replaces.
+	before int
+}
+
+func (t *trees) add(c treeChange) {
+	if t.newest == nil {
+		t.newest = map[keys.TreeKey]int{}
+	}
+	if at, ok := t.newest[c.key]; ok {
+		c.before = at + 1
+	}
+	t.newest[c.key] = len(t.changes)
+	t.changes = append(t.changes, c)
+	t.bytes += keys.TreeKeyBytes + len(c.data)
+}
+
+// rollback discards the changes from a position on.
+func (t *trees) rollback(to int) {
+	for at := len(t.changes) - 1; at >= to; at-- {
+		c := &t.changes[at]
+		t.bytes -= keys.TreeKeyBytes + len(c.data)
+		if c.before > 0 {
+			t.newest[c.key] = c.before - 1
+		} else {
+			delete(t.newest, c.key)
+		}
+	}
+	clear(t.changes[to:])
+	t.changes = t.changes[:to]
+}
+
+// usualTreeChanges bounds the memory that stays allocated between batches, because a store has
+// hundreds of machines.
+const usualTreeChanges = 1024
+
+func (t *trees) clear() {
+	if len(t.changes) > usualTreeChanges {
+		t.changes, t.newest = nil, nil
+	}
+	t.changes = emptied(t.changes)
+	clear(t.newest)
+	t.bytes = 0
+}
+
+// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data.
+func (m *Machine) readTree(key keys.TreeKey) (data []byte, found bool, err error) {
+	if at, changed := m.trees.newest[key]; changed {
+		c := &m.trees.changes[at]
+		return c.data, !c.deleted, nil
+	}
+	m.key = append(m.key[:0], key[:]...)
+	data, found, err = m.view.Get(m.key)
+	if found && keys.Nodes.Has(m.key) {
+		_, data, err = keys.ParseNode(data)
+	}
+	return data, found, err
+}
+
+// flushTrees writes the last change of each node and garbage record.
+func (m *Machine) flushTrees(b engine.Batch) {
+	t, space := &m.trees, m.view.Space()
+	for at := range t.changes {
+		c := &t.changes[at]
+		switch {
+		case t.newest[c.key] != at:
+		case c.deleted:
+			b.Delete(space, c.key[:])
+		case keys.Nodes.Has(c.key[:]):
+			m.value = keys.AppendNode(m.value[:0], c.version, c.data)
+			b.Put(space, c.key[:], m.value)
+		default:
+			b.Put(space, c.key[:], c.data)
+			t.newGarbage = true
+		}
+	}
+	if t.hadNodes && !t.hadNodesStored {
+		t.hadNodesStored = true
+		putHadNodes(b, space)
+	}
+}
+
+func putHadNodes(b engine.Batch, space engine.Space) { b.Put(space, keys.HadNodes, []byte{1}) }
+
+func (m *Machine) loadTrees() (err error) {
+	_, m.trees.hadNodesStored, err = m.view.Get(keys.HadNodes)
+	m.trees.hadNodes = m.trees.hadNodesStored
+	return err
+}
+
+// nodesOf reads the nodes of one collection for an op. The applier is the only writer, so it needs no
+// check of their versions.
+type nodesOf struct {
+	m   *Machine
+	key []byte
+	id  uint64
+}
+
+func (s records) Nodes(key []byte, head *keys.Record, _ []byte) collection.Nodes {
+	s.m.nodes = nodesOf{m: s.m, key: key, id: head.Collection}
+	return &s.m.nodes
+}
+
+func (n *nodesOf) Node(number uint64) ([]byte, error) {
+	data, found, err := n.m.readTree(keys.NodeKey(partition.Of(n.key), n.id, number))
+	if err == nil && !found {
+		err = fmt.Errorf("%w: node %d of collection %d is missing", collection.ErrCorrupt, number, n.id)
+	}
+	return data, err
+}

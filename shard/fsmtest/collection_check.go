@@ -1,0 +1,185 @@
+package fsmtest
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// CheckCollections tests what a replica's space must satisfy after every batch:
+//
+//   - Every node is reachable from exactly one head or garbage record, and none is missing (C8).
+//   - Every collection passes collection.Check: its counts, its order and the rules of its type.
+//   - No node has a version above that of its head (C7), and no two heads have one ID (C1).
+//   - A space with a node says that it has had nodes (C9).
+//
+// It holds the whole space in memory. An engine.View can stand for the snapshot.
+func CheckCollections(space engine.Snapshot) error {
+	c, err := readCollections(space)
+	if err != nil {
+		return err
+	}
+	if len(c.nodes) > 0 && !c.hadNodes {
+		return fmt.Errorf("the space has %d nodes, and does not say that it has had any", len(c.nodes))
+	}
+	for i := range c.heads {
+		if err := c.checkHead(&c.heads[i]); err != nil {
+			return fmt.Errorf("the %s under %q: %w", c.heads[i].Type, c.heads[i].key, err)
+		}
+	}
+	for i := range c.garbage {
+		if err := c.checkGarbage(&c.garbage[i]); err != nil {
+			return fmt.Errorf("the garbage %x: %w", c.garbage[i].key, err)
+		}
+	}
+	for _, key := range c.order {
+		if !c.nodes[key].reached {
+			return fmt.Errorf("no head or garbage leads to the node %x", key)
+		}
+	}
+	return nil
+}
+
+// collections is what a space holds of them.
+type collections struct {
+	heads    []storedHead
+	garbage  []storedGarbage
+	nodes    map[keys.TreeKey]*storedNode
+	order    []keys.TreeKey // of the nodes, so that an error is the same in each run
+	owners   map[owner]bool // of the heads that were checked
+	hadNodes bool
+}
+
+type storedHead struct {
+	key []byte
+	keys.Record
+}
+
+type storedGarbage struct {
+	key keys.TreeKey
+	keys.GarbageList
+}
+
+type storedNode struct {
+	version uint64
+	data    []byte
+	reached bool
+}
+
+type owner struct {
+	hash partition.Hash
+	id   uint64
+}
+
+func readCollections(space engine.Snapshot) (*collections, error) {
+	it, err := space.Iterate(nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	c := &collections{nodes: map[keys.TreeKey]*storedNode{}, owners: map[owner]bool{}}
+	for ok := it.First(); ok; ok = it.Next() {
+		if err := c.add(it.Key(), it.Value()); err != nil {
+			return nil, fmt.Errorf("the record %q: %w", it.Key(), err)
+		}
+	}
+	return c, it.Err()
+}
+
+func (c *collections) add(key, value []byte) error {
+	treeKey, inTree := keys.ParseTreeKey(key)
+	switch {
+	case keys.Data.Has(key):
+		record, err := keys.ParseRecord(value)
+		if record.IsHead() {
+			record.Value = bytes.Clone(record.Value)
+			c.heads = append(c.heads, storedHead{bytes.Clone(keys.UserKey(key)), record})
+		}
+		return err
+	case inTree && keys.Nodes.Has(key):
+		version, data, err := keys.ParseNode(value)
+		c.nodes[treeKey] = &storedNode{version: version, data: bytes.Clone(data)}
+		c.order = append(c.order, treeKey)
+		return err
+	case inTree:
+		list, err := keys.ParseGarbage(value)
+		c.garbage = append(c.garbage, storedGarbage{treeKey, list})
+		return err
+	}
+	c.hadNodes = c.hadNodes || bytes.Equal(key, keys.HadNodes)
+	return nil
+}
+
+func (c *collections) checkHead(h *storedHead) error {
+	of := owner{partition.Of(h.key), h.Collection}
+	if c.owners[of] || h.Collection == 0 || h.Collection > h.Version {
+		return fmt.Errorf("it has the ID %d at version %d, which is not its own", h.Collection, h.Version)
+	}
+	c.owners[of] = true
+	var numbers []uint64
+	stored := collection.Stored{Exists: true, Type: h.Type, Body: h.Value, Nodes: ownedNodes{c, of}}
+	if err := collection.Check(stored, func(number uint64) { numbers = append(numbers, number) }); err != nil {
+		return err
+	}
+	for _, number := range numbers {
+		node, err := c.reach(of, number)
+		if err != nil {
+			return err
+		}
+		if node.version > h.Version || node.version < h.Collection {
+			return fmt.Errorf("node %d has version %d, and the head has the ID %d and version %d", number, node.version, h.Collection, h.Version)
+		}
+	}
+	return nil
+}
+
+func (c *collections) checkGarbage(g *storedGarbage) error {
+	hash, id := g.key.Owner()
+	for numbers := g.Numbers; len(numbers) > 0; numbers = numbers[1:] {
+		node, err := c.reach(owner{hash, id}, numbers[0])
+		if err != nil {
+			return err
+		}
+		if tree.IsValue(numbers[0]) {
+			continue
+		}
+		children, err := tree.Children(node.data)
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, children...)
+	}
+	return nil
+}
+
+// reach returns a node that must exist, and that nothing has led to before.
+func (c *collections) reach(of owner, number uint64) (*storedNode, error) {
+	node := c.nodes[keys.NodeKey(of.hash, of.id, number)]
+	switch {
+	case node == nil:
+		return nil, fmt.Errorf("node %d is missing", number)
+	case node.reached:
+		return nil, fmt.Errorf("node %d is reachable twice", number)
+	}
+	node.reached = true
+	return node, nil
+}
+
+// ownedNodes are the nodes of one collection.
+type ownedNodes struct {
+	all *collections
+	of  owner
+}
+
+func (n ownedNodes) Node(number uint64) ([]byte, error) {
+	node := n.all.nodes[keys.NodeKey(n.of.hash, n.of.id, number)]
+	if node == nil {
+		return nil, fmt.Errorf("node %d is missing", number)
+	}
+	return node.data, nil
+}

@@ -1,0 +1,59 @@
+package request
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// This file has the columns of collections: their ops in gets and writes, and their own kinds.
+
+// opReadName is the Name of a get with an op.
+const opReadName = "collection_read"
+
+// hasInternals reports whether a request of a public kind has an op or asks for a head. Their formats
+// belong to the feature level, and are no interface for clients (C23).
+func hasInternals(r *kvpb.Request) bool {
+	switch call := r.Call.(type) {
+	case *kvpb.Request_Get:
+		return isInternalGet(call.Get)
+	case *kvpb.Request_Generic:
+		return isOp(call.Generic)
+	case *kvpb.Request_BatchWrite:
+		return slices.ContainsFunc(call.BatchWrite.GetWrites(), func(w *kvpb.Write) bool { return isOp(w.GetGeneric()) })
+	case *kvpb.Request_Txn:
+		return slices.ContainsFunc(call.Txn.GetThenOps(), isInternalTxnOp) || slices.ContainsFunc(call.Txn.GetElseOps(), isInternalTxnOp)
+	}
+	return false
+}
+
+func isInternalGet(get *kvpb.GetRequest) bool { return len(get.GetOp()) > 0 || get.GetWithHead() }
+func isOp(w *kvpb.GenericWrite) bool          { return w.GetOp() == uint32(command.Collection) }
+
+func isInternalTxnOp(op *kvpb.TxnOp) bool {
+	return isInternalGet(op.GetGet()) || isOp(op.GetWrite().GetGeneric())
+}
+
+// addsNoData reports whether a write is a deletion, or an op that cannot make a collection grow (C24).
+func addsNoData(w write.Call) bool {
+	if generic := w.GetGeneric(); isOp(generic) {
+		return !collection.CodeOf(generic.Value).Grows()
+	}
+	return w.GetDelete() != nil
+}
+
+// FetchNodes.
+
+func fetchNodesKey(r *kvpb.Request) []byte { return r.GetFetchNodes().GetKey() }
+func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
+
+// Wait.
+
+func waitKey(r *kvpb.Request) []byte { return r.GetWait().GetKey() }
+
+// PinGet.
+
+func pinGetValueBytes(r *kvpb.Response) int { return len(r.GetPinGet().GetValue()) }
