@@ -53,6 +53,9 @@ type command struct {
 	loadsScript     bool // its last argument is a script that later commands of its transaction may call
 	bySHA           bool // names its script by the SHA-1 instead of the source
 
+	// blocks makes a plan wait until it finds something; see blocking.
+	blocks func(args [][]byte) *blocking
+
 	// summarize lets a plan whose keys are independent run in parts (conn_multikey.go), and writes its reply.
 	summarize func(w *writer, s summary)
 
