@@ -4,7 +4,7 @@ import "github.com/miruvor/miruvor/shard/collection/tree"
 
 // The limits of one op (C11). They decide outcomes, so changing one needs a feature level.
 const (
-	// MaxName bounds a field of a hash, a member, and the name of a group or consumer.
+	// MaxName bounds a field of a hash, and a member.
 	MaxName = 64 << 10
 	// MaxValue bounds the value of a field, an element of a list and an entry of a stream.
 	MaxValue = 4 << 20

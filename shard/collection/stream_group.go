@@ -1,0 +1,328 @@
+package collection
+
+import (
+	"encoding/binary"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+const (
+	// unknownRead is the entries-read of a group whose position cannot be counted.
+	unknownRead = -1
+	// neverActive is the active time of a consumer that has had no pending entry.
+	neverActive = -1
+)
+
+// group is a consumer group. Changes of its fields take effect with save.
+type group struct {
+	stream
+	name      []byte
+	delivered StreamID // the last that was
+	read      int64    // entries ever added up to that one, or unknownRead
+}
+
+// consumer is a member of a group. Times are in ms since 1970.
+type consumer struct {
+	name         []byte
+	seen, active int64
+}
+
+// validGroupNames checks the first n Args of an op that stores them.
+func validGroupNames(n int) func(*Op) error {
+	return func(op *Op) error { return checkGroupNames(op.Args[:n]...) }
+}
+
+func checkGroupNames(names ...[]byte) error {
+	for _, name := range names {
+		if len(name) > MaxGroupName {
+			return tooLarge("the name of a consumer group or consumer has more than %d bytes, the maximum: use a shorter one", MaxGroupName)
+		}
+	}
+	return nil
+}
+
+// onGroup runs an op on the group that its first argument names.
+func onGroup(run func(*group, *Op) error) func(*call, *Op) error {
+	return func(c *call, op *Op) error {
+		switch g := (stream{c}).group(op.Arg(0)); {
+		case !c.exists:
+			return failed(NoStream)
+		case g == nil:
+			return failed(NoGroup)
+		default:
+			return run(g, op)
+		}
+	}
+}
+
+// group returns nil if there is none of this name.
+func (s stream) group(name []byte) *group {
+	e, found := s.tree.Get(groupKey(name))
+	if !found {
+		return nil
+	}
+	return s.groupOf(e)
+}
+
+func groupKey(name []byte) []byte { return append([]byte{groupTag}, name...) }
+
+func (s stream) groupOf(e tree.Entry) *group {
+	var ms, seq, read int64
+	cutNumbers(e.Value(), &ms, &seq, &read)
+	return &group{s, e.Key[1:], StreamID{uint64(ms), uint64(seq)}, read}
+}
+
+func (g *group) save() {
+	g.tree.Put(groupKey(g.name), encodeNumbers(int64(g.delivered.Ms), int64(g.delivered.Seq), g.read))
+}
+
+// prefix begins the group's keys with a tag.
+func (g *group) prefix(tag byte) []byte { return appendWord([]byte{tag}, g.name) }
+
+// ownedPrefix begins the keys of a consumer's pending entries.
+func (g *group) ownedPrefix(consumer []byte) []byte { return appendWord(g.prefix(ownedTag), consumer) }
+
+func (g *group) consumerKey(name []byte) []byte { return append(g.prefix(consumerTag), name...) }
+
+// consumer returns a new one, not yet saved, if there is none of this name.
+func (g *group) consumer(name []byte) (m consumer, found bool) {
+	e, found := g.tree.Get(g.consumerKey(name))
+	if !found {
+		return consumer{name, int64(g.now), neverActive}, false
+	}
+	return consumerOf(e), true
+}
+
+func consumerOf(e tree.Entry) (m consumer) {
+	_, m.name = cutWord(e.Key[1:])
+	cutNumbers(e.Value(), &m.seen, &m.active)
+	return m
+}
+
+func (g *group) saveConsumer(m consumer) {
+	g.tree.Put(g.consumerKey(m.name), encodeNumbers(m.seen, m.active))
+}
+
+// see notes that a consumer has asked for entries, and whether it got a pending one. It creates the consumer.
+func (g *group) see(name []byte, active bool) {
+	m, _ := g.consumer(name)
+	m.seen = int64(g.now)
+	if active {
+		m.active = m.seen
+	}
+	g.saveConsumer(m)
+}
+
+// encodeNumbers gives each number a fixed width, so that an update does not grow its leaf.
+func encodeNumbers(numbers ...int64) []byte {
+	b := make([]byte, 0, 8*len(numbers))
+	for _, n := range numbers {
+		b = binary.BigEndian.AppendUint64(b, uint64(n))
+	}
+	return b
+}
+
+func cutNumbers(b []byte, numbers ...*int64) (rest []byte) {
+	for _, n := range numbers {
+		*n = int64(binary.BigEndian.Uint64(b))
+		b = b[8:]
+	}
+	return b
+}
+
+func groupCreate(c *call, op *Op) error {
+	g := &group{stream: stream{c}, name: op.Arg(0)}
+	if !g.exists && !op.Has(XCreate) {
+		return failed(NoStream)
+	}
+	if err := g.moveTo(op, ParseStreamID); err != nil {
+		return err
+	}
+	if g.stream.group(g.name) != nil {
+		return failed("BUSYGROUP Consumer Group name already exists")
+	}
+	g.save()
+	g.reply.OK()
+	return nil
+}
+
+func groupSetID(g *group, op *Op) error {
+	if err := g.moveTo(op, ParseStreamBound); err != nil {
+		return err
+	}
+	g.save()
+	g.reply.OK()
+	return nil
+}
+
+// moveTo gives the group the position that op names.
+func (g *group) moveTo(op *Op, parse func([]byte, uint64) (StreamID, bool)) error {
+	g.read = op.Int(0)
+	if string(op.Arg(1)) == "$" {
+		g.delivered = g.lastID()
+		return nil
+	}
+	var ok bool
+	if g.delivered, ok = parse(op.Arg(1), 0); !ok {
+		return failed(InvalidStreamID)
+	}
+	return nil
+}
+
+func groupDestroy(c *call, op *Op) error {
+	if !c.exists {
+		return failed(NoStream)
+	}
+	g := &group{stream: stream{c}, name: op.Arg(0)}
+	found := g.tree.Delete(groupKey(g.name))
+	if found {
+		g.removeUnder(g.prefix(consumerTag))
+		g.removeUnder(g.prefix(pendingTag))
+		g.removeUnder(g.prefix(ownedTag))
+	}
+	g.reply.Bool(found)
+	return nil
+}
+
+func (s stream) removeUnder(prefix []byte) {
+	if r := s.under(prefix); r.size() > 0 {
+		s.tree.Remove(r.from, r.to)
+	}
+}
+
+func groupCreateConsumer(g *group, op *Op) error {
+	m, found := g.consumer(op.Arg(1))
+	if !found {
+		g.saveConsumer(m)
+	}
+	g.reply.Bool(!found)
+	return nil
+}
+
+func groupDeleteConsumer(g *group, op *Op) error {
+	name := op.Arg(1)
+	ids := g.idsOf(g.under(g.ownedPrefix(name)))
+	for _, id := range ids {
+		g.tree.Delete(g.pendingKey(id))
+	}
+	g.removeUnder(g.ownedPrefix(name))
+	g.tree.Delete(g.consumerKey(name))
+	g.reply.Int(int64(len(ids)))
+	return nil
+}
+
+// idsOf returns the IDs with which the keys in r end.
+func (s stream) idsOf(r span) (ids []StreamID) {
+	for e := range s.ascend(r) {
+		ids = append(ids, streamIDOf(e.Key))
+	}
+	return ids
+}
+
+func groupExists(g *group, _ *Op) error {
+	g.reply.OK()
+	return nil
+}
+
+func groupRead(g *group, op *Op) error {
+	name := op.Arg(1)
+	if !op.Has(XNew) {
+		g.redeliver(name, streamIDAt(op, 0), op.Int(2))
+		g.see(name, false)
+		return nil
+	}
+	entries := g.entriesAfter(g.delivered, op.Int(2), 2*(len(g.name)+len(name)))
+	if len(entries) == 0 {
+		if !op.Has(XRetry) { // or blocked readers would wake each other for ever (C19)
+			g.see(name, false)
+		}
+		g.reply.Null()
+		return nil
+	}
+	first := g.firstID()
+	g.reply.Begin(KindArray)
+	for _, e := range entries {
+		g.replyEntry(e)
+		g.advance(streamIDOf(e.Key), first)
+	}
+	g.reply.End()
+	if !op.Has(XNoAck) {
+		for _, e := range entries {
+			g.assign(pending{id: streamIDOf(e.Key), owner: name, time: int64(g.now), count: 1})
+		}
+	}
+	g.save()
+	g.see(name, !op.Has(XNoAck))
+	return nil
+}
+
+// redeliver replies with the pending entries of a consumer after an ID.
+func (g *group) redeliver(name []byte, after StreamID, count int64) {
+	var room readRoom
+	g.reply.Begin(KindArray)
+	defer g.reply.End()
+	for _, id := range g.idsOf(g.after(g.ownedPrefix(name), after).first(count).first(maxReadEntries)) {
+		e, found := g.tree.Get(entryKey(id))
+		if !found {
+			g.reply.Begin(KindArray)
+			g.reply.Bulk(id.Text())
+			g.reply.NullArray()
+			g.reply.End()
+			continue
+		}
+		if !room.take(e.Size()) {
+			return
+		}
+		g.replyEntry(e)
+		p, _ := g.pending(id)
+		p.time = int64(g.now)
+		p.count++
+		g.savePending(p)
+	}
+}
+
+// advance moves the group to the next entry. first is the ID of the stream's first one.
+func (g *group) advance(id, first StreamID) {
+	if g.read != unknownRead && !g.hasGapsFrom(id, first) {
+		g.read++
+	} else if g.added() != 0 {
+		g.read = g.addedUpTo(id, first)
+	}
+	g.delivered = id
+}
+
+// lag counts the entries that were added after the group's position, if that is possible.
+func (g *group) lag() (lag int64, known bool) {
+	first, read := g.firstID(), g.read
+	if g.added() == 0 {
+		return 0, true
+	}
+	if read == unknownRead || g.hasGapsFrom(g.delivered, first) {
+		read = g.addedUpTo(g.delivered, first)
+	}
+	return g.added() - read, read != unknownRead
+}
+
+// hasGapsFrom reports whether XDel may have removed an entry at or after id from among the others.
+func (s stream) hasGapsFrom(id, first StreamID) bool {
+	deleted := s.maxDeleted()
+	return s.length() > 0 && !deleted.less(first) && !deleted.less(id)
+}
+
+// addedUpTo counts the entries ever added up to id. Like Redis, it can do so only at the ends of the stream.
+func (s stream) addedUpTo(id, first StreamID) int64 {
+	removed := s.added() - int64(s.length())
+	switch {
+	case s.lastID().less(id):
+		return unknownRead
+	case s.length() == 0, id == s.lastID():
+		return s.added()
+	case !s.maxDeleted().less(first):
+		return unknownRead
+	case id.less(first):
+		return removed
+	case id == first:
+		return removed + 1
+	}
+	return unknownRead
+}
