@@ -1,7 +1,8 @@
-package effect
+package number
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 )
@@ -21,19 +22,19 @@ func TestFloatsAddAsRedisDoes(t *testing.T) {
 		{".5", "5.", "5.5"},
 		{"+1", "1", "2"},
 	} {
-		got, refusal := addFloat([]byte(c.value), true, []byte(c.delta))
+		got, err := AddFloat([]byte(c.value), true, []byte(c.delta))
 		exact := string(got) == c.want || len(c.want) > 40 && strings.HasPrefix(string(got), c.want)
-		if refusal != 0 || !exact {
-			t.Errorf("%s + %s is %s (%d), want %s", c.value, c.delta, got, refusal, c.want)
+		if err != nil || !exact {
+			t.Errorf("%s + %s is %s (%v), want %s", c.value, c.delta, got, err, c.want)
 		}
 	}
 	for _, text := range []string{"", "pear", " 1", "1 ", "0x10", "inf", "nan", "1e", "1e+", ".", "1.2.3", "1_0", "1e99999", "1p4", "--1", strings.Repeat("1", 6000)} {
-		if got, refusal := addFloat([]byte("1"), true, []byte(text)); refusal != NotNumber {
-			t.Errorf("1 + %q is %s (%d)", text, got, refusal)
+		if got, err := AddFloat([]byte("1"), true, []byte(text)); !errors.Is(err, ErrNotFloat) {
+			t.Errorf("1 + %q is %s (%v)", text, got, err)
 		}
 	}
-	if got, refusal := addFloat([]byte("1e4932"), true, []byte("1e4932")); refusal != Overflow {
-		t.Errorf("beyond the range: %.20s (%d)", got, refusal)
+	if got, err := AddFloat([]byte("1e4932"), true, []byte("1e4932")); !errors.Is(err, ErrOverflow) {
+		t.Errorf("beyond the range: %.20s (%v)", got, err)
 	}
 }
 
@@ -43,13 +44,13 @@ func FuzzFloats(f *testing.F) {
 		f.Add(seed, "1")
 	}
 	f.Fuzz(func(t *testing.T, value, delta string) {
-		sum, refusal := addFloat([]byte(value), true, []byte(delta))
-		if refusal != 0 {
+		sum, err := AddFloat([]byte(value), true, []byte(delta))
+		if err != nil {
 			return
 		}
-		same, refusal := addFloat(sum, true, []byte("0"))
-		if refusal != 0 || !bytes.Equal(same, sum) {
-			t.Fatalf("%q + %q = %q, which is read as %q (%d)", value, delta, sum, same, refusal)
+		same, err := AddFloat(sum, true, []byte("0"))
+		if err != nil || !bytes.Equal(same, sum) {
+			t.Fatalf("%q + %q = %q, which is read as %q (%v)", value, delta, sum, same, err)
 		}
 	})
 }
