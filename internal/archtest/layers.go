@@ -12,7 +12,7 @@ const module = "github.com/miruvor/miruvor/"
 // own layer only as neighbours says.
 var layers = [][]string{
 	{"proto", "internal"},
-	{"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
+	{"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
@@ -27,9 +27,9 @@ var layers = [][]string{
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
-	"shard/collection": {"shard/collection/tree"},
+	"shard/collection": {"shard/collection/tree", "shard/number"},
 	"shard/command":    {"shard/partition", "shard/collection"},
-	"shard/effect":     {"shard/partition", "shard/collection", "shard/command", "shard/keys"},
+	"shard/effect":     {"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys"},
 	"shard/engine/mem": {"shard/engine"},
 	"shard/fsmtest":    {"shard/write", "shard/request"},
 	"shard/keys":       {"shard/partition", "shard/collection"},

@@ -5,7 +5,7 @@
 // changes nothing itself. A shard's state machine runs the ops that write, a store's readers run the
 // others, and a router runs those of a script before it commits them. All get the same results,
 // because a reply depends on the elements and the op alone (C5). The package imports nothing else of
-// package shard.
+// package shard but package number.
 //
 // A change to any reply or stored byte needs a feature level (L3).
 //

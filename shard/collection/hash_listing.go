@@ -1,0 +1,116 @@
+package collection
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/number"
+)
+
+// The replies of hashes and sets that hold several elements: all, a step of a scan, or random ones.
+
+// memberWriter adds the values of one element to a reply.
+type memberWriter func(*Builder, tree.Entry)
+
+func writeName(b *Builder, e tree.Entry) { b.Bulk(memberName(e)) }
+
+func listMembers(kind Kind, write memberWriter) func(*call, *Op) error {
+	return func(c *call, _ *Op) error {
+		c.replyMembers(kind, c.tree.Ascend(0, c.tree.Len()), write)
+		return nil
+	}
+}
+
+// scanMembers replies with the next cursor and an array of the step's elements.
+func scanMembers(write memberWriter) func(*call, *Op) error {
+	return func(c *call, op *Op) error {
+		var step []tree.Entry
+		next := c.scanNames("", c.tree.Len(), uint64(op.Int(0)), uint64(op.Int(1)), func(e tree.Entry) { step = append(step, e) })
+		c.reply.Begin(KindArray)
+		c.reply.Count(next)
+		c.replyMembers(KindArray, slices.Values(step), write)
+		c.reply.End()
+		return nil
+	}
+}
+
+// replyMembers adds an aggregate in listingOrder. It encodes the elements before it sorts them: that
+// takes far less memory than their entries, and ends the op as soon as the reply is too large.
+func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write memberWriter) {
+	unsorted, starts := Builder{bounded: true}, []int{0}
+	order := c.listingOrder(func(yield func(tree.Entry) bool) {
+		for e := range entries {
+			write(&unsorted, e)
+			starts = append(starts, len(unsorted.Reply()))
+			if !yield(e) {
+				return
+			}
+		}
+	})
+	c.reply.Begin(kind)
+	for _, p := range order {
+		for rest := unsorted.Reply()[starts[p.index]:starts[p.index+1]]; len(rest) > 0; {
+			var v Value
+			v, rest = rest.Next()
+			c.reply.Value(v)
+		}
+	}
+	c.reply.End()
+}
+
+// listed is an entry's index in a sequence, with the numbers by which it may be sorted.
+type listed struct {
+	index     int
+	insertion uint64
+	integer   int64
+}
+
+// listingOrder sorts a set of integers by value, and anything else by insertion.
+func (c *call) listingOrder(entries iter.Seq[tree.Entry]) (order []listed) {
+	byValue := c.typ == Set
+	for e := range entries {
+		p := listed{index: len(order)}
+		p.insertion, _ = insertionOf(e)
+		if byValue {
+			p.integer, byValue = number.ParseInteger(memberName(e))
+		}
+		order = append(order, p)
+	}
+	slices.SortFunc(order, func(a, b listed) int {
+		if byValue {
+			return cmp.Compare(a.integer, b.integer)
+		}
+		return cmp.Compare(a.insertion, b.insertion)
+	})
+	return order
+}
+
+// replyRandomMembers serves HRANDFIELD and SRANDMEMBER. A negative count allows repetitions.
+func (c *call) replyRandomMembers(op *Op, kind Kind, write memberWriter) error {
+	size, count := c.tree.Len(), op.Int(0)
+	switch {
+	case len(op.Ints) == 0 && size == 0:
+		c.reply.Null()
+	case len(op.Ints) == 0:
+		writeName(&c.reply, c.tree.At(c.random(size)))
+	case size == 0, count >= int64(size):
+		c.replyMembers(kind, c.tree.Ascend(0, size), write)
+	default:
+		drawn, err := c.drawRanks(size, count)
+		if err != nil {
+			return err
+		}
+		c.replyRanks(kind, drawn, write)
+	}
+	return nil
+}
+
+func (c *call) replyRanks(kind Kind, drawn []uint64, write memberWriter) {
+	c.reply.Begin(kind)
+	for _, rank := range drawn {
+		write(&c.reply, c.tree.At(rank))
+	}
+	c.reply.End()
+}
