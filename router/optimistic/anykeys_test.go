@@ -3,6 +3,7 @@ package optimistic
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -322,9 +323,34 @@ func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
 			keys string
 			ends time.Duration
 		}{{"a c", 0}, {"a b c", time.Minute}} {
-			if err := <-c.start("a b", writes(command.Increment, job.keys)); err != nil || time.Since(began) != job.ends {
+			if err := <-c.start("a", writes(command.Increment, job.keys)); err != nil || time.Since(began) != job.ends {
 				t.Errorf("writing %s: %v after %v", job.keys, err, time.Since(began))
 			}
+		}
+	})
+}
+
+func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		other := Claim{Hash: partition.Of([]byte("b")), ID: "~00000000002aOTHER", For: time.Minute}
+		c.Accept(other)
+		first := c.start("a b", writes(command.Increment, "a b"))
+		synctest.Wait()
+		second := c.start("a", writes(command.Increment, "a"))
+		synctest.Wait()
+		if len(c.reads) > 0 || c.claimed() != "+b" || c.claims[0].ID <= other.ID {
+			t.Fatalf("behind a claim, the round has read %v and claimed %v", c.reads, c.claims)
+		}
+		c.data.Put("b", "7")
+		other.For = 0
+		c.Accept(other)
+		if err := errors.Join(<-first, <-second); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if len(c.commits) != 1 || string(c.data.Get("b").Value) != "8" || c.claimed() != "+b-b" {
+			t.Errorf("%d commits leave b=%s after the claims %s", len(c.commits), c.data.Get("b").Value, c.claimed())
 		}
 	})
 }

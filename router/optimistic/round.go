@@ -42,7 +42,6 @@ func (r *round) run() {
 	for _, j := range r.jobs {
 		r.finish(j, err)
 	}
-	r.turn.end()
 }
 
 // dropOverdue finishes the jobs that have waited too long.

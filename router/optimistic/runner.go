@@ -176,7 +176,11 @@ func (r *Runner) work(id queueID) {
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
 		round := round{runner: r, jobs: jobs, turn: turn{runner: r}}
+		if round.turn.queueUp(jobs) {
+			round.jobs = r.dequeue(id, jobs) // those that came during the wait
+		}
 		round.run()
+		round.turn.end()
 		jobs = r.dequeue(id, round.postponed)
 	}
 }

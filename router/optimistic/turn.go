@@ -2,6 +2,9 @@ package optimistic
 
 import (
 	"crypto/rand"
+	"fmt"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +28,7 @@ const (
 // compares all that it read.
 type Claim struct {
 	Hash partition.Hash
-	ID   string        // random; of several claims the lowest goes first
+	ID   string        // of several claims the lowest goes first; see claims.newID
 	For  time.Duration // zero ends the claim
 }
 
@@ -34,6 +37,33 @@ type claims struct {
 	count  atomic.Int64
 	mu     sync.Mutex
 	byHash map[partition.Hash]map[string]heldClaim
+	// ticket is the highest that any ID has shown.
+	ticket uint64
+}
+
+// An ID begins with ticketMark and a ticket of ticketDigits. The mark puts it after the IDs of
+// release 0.2, which are only random.
+const (
+	ticketMark   = "~"
+	ticketDigits = 12
+)
+
+// newID returns an ID that goes after every claim that this router has seen. A ticket is a count and
+// no time, so that a router with a slow clock cannot go first forever.
+func (all *claims) newID() string {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.ticket++
+	return fmt.Sprintf("%s%0*x%s", ticketMark, ticketDigits, all.ticket, rand.Text())
+}
+
+func ticketOf(id string) uint64 {
+	digits, marked := strings.CutPrefix(id, ticketMark)
+	if !marked || len(digits) < ticketDigits {
+		return 0
+	}
+	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // zero if it is none
+	return ticket
 }
 
 type heldClaim struct {
@@ -64,6 +94,7 @@ func (r *Runner) Accept(c Claim) {
 		expiry := time.AfterFunc(c.For, func() { r.Accept(Claim{Hash: c.Hash, ID: c.ID}) })
 		all.byHash[c.Hash][c.ID] = heldClaim{make(chan struct{}), expiry}
 		all.count.Add(1)
+		all.ticket = max(all.ticket, ticketOf(c.ID))
 	}
 }
 
@@ -110,13 +141,47 @@ type turn struct {
 	hash   partition.Hash
 }
 
+// queueUp claims a hash of the jobs that is claimed already, if there is one, and waits for the earlier
+// claims. It reports whether it has done so.
+//
+// What the jobs read meanwhile would be outdated by the time that they may commit. The next round of the
+// other side finds this claim in turn. So rounds that keep using one key alternate without conflicts,
+// and claims end as soon as one side pauses.
+func (t *turn) queueUp(jobs []*Job) bool {
+	hash, claimed := t.runner.claims.find(jobs)
+	if !claimed {
+		return false
+	}
+	wait := t.runner.config.RetryTime / claimShare
+	t.claim(hash, wait/2)
+	t.await(hash, time.Now().Add(wait))
+	return true
+}
+
+// find returns a claimed hash that one of the jobs declares.
+func (all *claims) find(jobs []*Job) (partition.Hash, bool) {
+	if all.count.Load() == 0 {
+		return 0, false
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, j := range jobs {
+		for _, hash := range j.hashes {
+			if all.byHash[hash] != nil {
+				return hash, true
+			}
+		}
+	}
+	return 0, false
+}
+
 // claim starts or renews the claim. It names one hash: that of the latest conflict (X18).
 func (t *turn) claim(hash partition.Hash, attemptTime time.Duration) {
 	if hash != t.hash {
 		t.end()
 	}
 	if t.id == "" {
-		t.id = rand.Text()
+		t.id = t.runner.claims.newID()
 	}
 	t.hash = hash
 	config := &t.runner.config
