@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -35,5 +36,6 @@ MGET and MSET beside those per key. Fails if a transfer is lost or half applied.
 	s.IntVar(&c.HotCallers, "hot-callers", 256, "concurrent clients on hot keys")
 	s.DurationVar(&c.Window, "window", 2500*time.Millisecond, "time of each measurement")
 	s.IntVar(&c.Rounds, "rounds", 3, "measurements of each load")
+	s.StringSliceVar(&c.Only, "only", nil, "measure only these `tables`: "+strings.Join(transactions.Tables, ", "))
 	return cmd
 }

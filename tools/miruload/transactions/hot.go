@@ -38,9 +38,6 @@ func transferByMulti(ctx context.Context, c *redis.Client, from, to string) erro
 
 // hotKeys compares MULTI with scripts, and two routers with one, while transfers conflict.
 func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
-	if err := s.startRouters(ctx); err != nil {
-		return table, err
-	}
 	clients := []*redis.Client{s.openRedis(s.routers[0]), s.openRedis(s.routers[1])}
 	defer clients[0].Close()
 	defer clients[1].Close()

@@ -8,6 +8,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/plural"
@@ -23,8 +25,12 @@ type Config struct {
 	Callers, HotCallers int
 	Window              time.Duration // of each measurement
 	Rounds              int
+	Only                []string  // names of tables; empty means all
 	Out                 io.Writer // for progress messages
 }
+
+// Tables names what Run measures, in its order.
+var Tables = []string{"transfers", "hot-keys", "multi-key", "locked-reads"}
 
 // study is one run.
 type study struct {
@@ -42,6 +48,11 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		return nil, fmt.Errorf("--callers is %d, --hot-callers %d, --rounds %d and --window %v: give at least two callers, and positive values",
 			c.Callers, c.HotCallers, c.Rounds, c.Window)
 	}
+	for _, name := range c.Only {
+		if !slices.Contains(Tables, name) {
+			return nil, fmt.Errorf("--only names %q: choose from %s", name, strings.Join(Tables, ", "))
+		}
+	}
 	began := time.Now()
 	ours, err := cluster.Miruvor(ctx, c.BinDir)
 	if err != nil {
@@ -52,7 +63,15 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	report := &result.Study{Title: "Transactions over shards", Intro: []string{fmt.Sprintf(
 		"Three stores with 16 shards. The loads of a table take turns of %v, for %s. CPU is that of all servers. "+
 			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.", c.Window, plural.Of(c.Rounds, "round"))}}
-	for _, measure := range []func(context.Context) (result.Table, error){s.transfers, s.hotKeys, s.multiKey, s.lockedReads} {
+	for i, measure := range []func(context.Context) (result.Table, error){s.transfers, s.hotKeys, s.multiKey, s.lockedReads} {
+		if len(c.Only) > 0 && !slices.Contains(c.Only, Tables[i]) {
+			continue
+		}
+		if i > 0 {
+			if err = s.startRouters(ctx); err != nil {
+				break
+			}
+		}
 		var table result.Table
 		if table, err = measure(ctx); err != nil {
 			break
@@ -66,9 +85,12 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	return report, err
 }
 
-// startRouters adds the routers for Redis clients. They start late, so that their idle CPU time
+// startRouters adds the routers for Redis clients, once. They start late, so that their idle CPU time
 // does not count in the comparison with etcd.
 func (s *study) startRouters(ctx context.Context) (err error) {
+	if s.perKey.Redis != "" {
+		return nil
+	}
 	for i := range s.routers {
 		if s.routers[i], err = s.ours.AddRouter(ctx, s.BinDir); err != nil {
 			return err
