@@ -99,7 +99,8 @@ const (
 	// Drops all scripts. The receiver fetches none until VERB_END_FLUSH, or for a few seconds.
 	Verb_VERB_BEGIN_FLUSH Verb = 9
 	Verb_VERB_END_FLUSH   Verb = 10
-	// Delays writes to hash for duration_us. name identifies the claim; a duration of zero ends it.
+	// Delays writes to hash for duration_us, and to the further hashes in payload, of 4 bytes each in
+	// little-endian order. name identifies the claim; a duration of zero ends it.
 	Verb_VERB_CLAIM_TURN Verb = 11
 	// Offers the sender's copy of notify-keyspace-events in payload, and returns the receiver's in
 	// names. Both keep the newer one. It has no kind.

@@ -288,16 +288,23 @@ func lockAt(key string) *transact.Result {
 func (c *cluster) claimed() (text string) {
 	synctest.Wait()
 	for _, claim := range c.claims {
-		for _, key := range []string{"a", "b", "c"} {
-			if claim.Hash == partition.Of([]byte(key)) {
-				text += map[bool]string{true: "+", false: "-"}[claim.For > 0] + key
+		if claim.For == 0 {
+			text += "-"
+			continue
+		}
+		text += "+"
+		for _, key := range []string{"a", "b", "c", "d"} {
+			if slices.Contains(claim.Hashes, hashes(key)[0]) {
+				text += key
 			}
 		}
 	}
 	return text
 }
 
-func TestARoundClaimsTheHashOfItsLatestConflict(t *testing.T) {
+func hashes(key string) []partition.Hash { return []partition.Hash{partition.Of([]byte(key))} }
+
+func TestARoundClaimsItsKeysAndThoseOfItsConflicts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
@@ -305,11 +312,11 @@ func TestARoundClaimsTheHashOfItsLatestConflict(t *testing.T) {
 			case r.GetTxn() != nil && n <= 2:
 				c.data.Put("b", "7")
 			case r.GetTxn() != nil && n == 3:
-				return lockAt("c")
+				return lockAt("d")
 			}
 			return nil
 		}
-		if got := c.inOneRound("a b c"); got != "[ok] a=1 b=8 c=1" || c.claimed() != "+b-b+c-c" {
+		if got := c.inOneRound("a b c"); got != "[ok] a=1 b=8 c=1" || c.claimed() != "+ab+abd-" {
 			t.Errorf("%s after the claims %s", got, c.claimed())
 		}
 	})
@@ -318,7 +325,7 @@ func TestARoundClaimsTheHashOfItsLatestConflict(t *testing.T) {
 func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, began := newCluster(t), time.Now()
-		c.Accept(Claim{Hash: partition.Of([]byte("b")), ID: "other", For: time.Minute})
+		c.Accept(Claim{Hashes: hashes("b"), ID: "other", For: time.Minute})
 		for _, job := range []struct {
 			keys string
 			ends time.Duration
@@ -333,13 +340,13 @@ func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
 func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		other := Claim{Hash: partition.Of([]byte("b")), ID: "~00000000002aOTHER", For: time.Minute}
+		other := Claim{Hashes: hashes("b"), ID: "~00000000002aOTHER", For: time.Minute}
 		c.Accept(other)
 		first := c.start("a b", writes(command.Increment, "a b"))
 		synctest.Wait()
-		second := c.start("a", writes(command.Increment, "a"))
+		second := c.start("a c", writes(command.Increment, "a c"))
 		synctest.Wait()
-		if len(c.reads) > 0 || c.claimed() != "+b" || c.claims[0].ID <= other.ID {
+		if len(c.reads) > 0 || c.claimed() != "+ab" || c.claims[0].ID <= other.ID {
 			t.Fatalf("behind a claim, the round has read %v and claimed %v", c.reads, c.claims)
 		}
 		c.data.Put("b", "7")
@@ -349,7 +356,7 @@ func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if len(c.commits) != 1 || string(c.data.Get("b").Value) != "8" || c.claimed() != "+b-b" {
+		if len(c.commits) != 1 || string(c.data.Get("b").Value) != "8" || c.claimed() != "+ab+abc-" {
 			t.Errorf("%d commits leave b=%s after the claims %s", len(c.commits), c.data.Get("b").Value, c.claimed())
 		}
 	})
@@ -402,7 +409,7 @@ func TestAContestedKeyFailsOnlyTheJobsThatUseIt(t *testing.T) {
 		if got := c.inOneRound("a", "a b", "c"); got != "[ok BUSY ok] a=1 b=7 c=1" {
 			t.Errorf("after conflicts: %s", got)
 		}
-		c.Accept(Claim{Hash: partition.Of([]byte("c")), ID: "other", For: 2 * c.config.RetryTime})
+		c.Accept(Claim{Hashes: hashes("c"), ID: "other", For: 2 * c.config.RetryTime})
 		if got := c.inOneRound("a", "a c", "a"); got != "[ok BUSY ok] a=3 b=7 c=1" {
 			t.Errorf("behind a claim: %s", got)
 		}

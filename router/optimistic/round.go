@@ -86,7 +86,7 @@ func (r *round) commit() error {
 			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
 		}
 		if conflicts >= claimAfter {
-			r.turn.claim(c.hash, r.attemptTime)
+			r.turn.claim(c.hash, r.jobs, r.attemptTime)
 		}
 	}
 }

@@ -7,7 +7,7 @@
 //
 // A user's functions that declare a common hash wait in one queue (queues.go), so they do not
 // conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
-// key, the less a call costs. Rounds that conflict take turns, and plain writes yield (turn.go).
+// key, the less a call costs. Rounds that conflict take turns, and plain writes yield (turn.go, claims.go).
 //
 // The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
 // The package knows no rights: a function checks those of its caller itself.
@@ -82,19 +82,21 @@ func New(c Config) *Runner {
 		config: c, running: make(chan struct{}, maxRunning),
 		idle: make(chan queueID), queues: map[queueID][]*Job{},
 		assigned: assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
-		claims:   claims{byHash: map[partition.Hash]map[string]heldClaim{}},
+		claims:   claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
 	}
 }
 
 // Jobs counts the jobs that wait or run. A job with keys is counted and queued in one step.
 func (r *Runner) Jobs() int64 { return r.jobs.Load() }
 
-// Queued reports whether a job of the user with these keys would join a queue that has jobs.
+// Queued reports whether a job of the user with these keys would join a queue that has jobs, or
+// wait for a claim.
 func (r *Runner) Queued(user string, keys [][]byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, key := range keys[:min(len(keys), maxLeadingKeys)] {
-		if r.assigned.byUser[userHash{user, partition.Of(key)}].jobs > 0 {
+		hash := partition.Of(key)
+		if r.assigned.byUser[userHash{user, hash}].jobs > 0 || len(r.claims.before("", hash)) > 0 {
 			return true
 		}
 	}
@@ -175,10 +177,8 @@ func (r *Runner) work(id queueID) {
 // serve runs rounds until the queue is empty.
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
-		round := round{runner: r, jobs: jobs, turn: turn{runner: r}}
-		if round.turn.queueUp(jobs) {
-			round.jobs = r.dequeue(id, jobs) // those that came during the wait
-		}
+		round := round{runner: r, turn: turn{runner: r}}
+		round.jobs = round.turn.queueUp(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
 		round.turn.end()
 		jobs = r.dequeue(id, round.postponed)

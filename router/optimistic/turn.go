@@ -1,12 +1,8 @@
 package optimistic
 
 import (
-	"crypto/rand"
-	"fmt"
-	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/shard/partition"
@@ -23,104 +19,14 @@ const (
 	yieldShare = 100
 )
 
-// Claim asks all routers to delay their writes to a hash. Without it a round with slow scripts or
-// a slow link would lose every conflict. Only progress depends on claims: every commit still
-// compares all that it read.
-type Claim struct {
-	Hash partition.Hash
-	ID   string        // of several claims the lowest goes first; see claims.newID
-	For  time.Duration // zero ends the claim
-}
-
-// claims holds the current claims of all routers, at most maxJobs.
-type claims struct {
-	count  atomic.Int64
-	mu     sync.Mutex
-	byHash map[partition.Hash]map[string]heldClaim
-	// ticket is the highest that any ID has shown.
-	ticket uint64
-}
-
-// An ID begins with ticketMark and a ticket of ticketDigits. The mark puts it after the IDs of
-// release 0.2, which are only random.
-const (
-	ticketMark   = "~"
-	ticketDigits = 12
-)
-
-// newID returns an ID that goes after every claim that this router has seen. A ticket is a count and
-// no time, so that a router with a slow clock cannot go first forever.
-func (all *claims) newID() string {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.ticket++
-	return fmt.Sprintf("%s%0*x%s", ticketMark, ticketDigits, all.ticket, rand.Text())
-}
-
-func ticketOf(id string) uint64 {
-	digits, marked := strings.CutPrefix(id, ticketMark)
-	if !marked || len(digits) < ticketDigits {
-		return 0
-	}
-	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // zero if it is none
-	return ticket
-}
-
-type heldClaim struct {
-	ended  chan struct{}
-	expiry *time.Timer
-}
-
-// Accept starts, renews or ends a claim. It does not block.
-func (r *Runner) Accept(c Claim) {
-	all := &r.claims
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	switch held, known := all.byHash[c.Hash][c.ID]; {
-	case known && c.For > 0:
-		held.expiry.Reset(c.For)
-	case known:
-		held.expiry.Stop()
-		close(held.ended)
-		all.count.Add(-1)
-		delete(all.byHash[c.Hash], c.ID)
-		if len(all.byHash[c.Hash]) == 0 {
-			delete(all.byHash, c.Hash)
-		}
-	case c.For > 0 && all.count.Load() < maxJobs:
-		if all.byHash[c.Hash] == nil {
-			all.byHash[c.Hash] = map[string]heldClaim{}
-		}
-		expiry := time.AfterFunc(c.For, func() { r.Accept(Claim{Hash: c.Hash, ID: c.ID}) })
-		all.byHash[c.Hash][c.ID] = heldClaim{make(chan struct{}), expiry}
-		all.count.Add(1)
-		all.ticket = max(all.ticket, ticketOf(c.ID))
-	}
-}
-
 // Starving reports whether Yield can block. It costs one atomic load.
 func (r *Runner) Starving() bool { return r.claims.count.Load() > 0 }
 
 // Yield is called before a plain write of key. It reports whether it has waited.
 func (r *Runner) Yield(key []byte) bool {
-	ahead := r.claims.before(Claim{Hash: partition.Of(key)})
+	ahead := r.claims.before("", partition.Of(key))
 	awaitAll(ahead, time.Now().Add(r.config.RetryTime/yieldShare))
 	return len(ahead) > 0
-}
-
-// before returns the ends of the claims that go before c: all of its hash if it has no ID.
-func (all *claims) before(c Claim) (ends []chan struct{}) {
-	if all.count.Load() == 0 {
-		return nil
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for id, held := range all.byHash[c.Hash] {
-		if c.ID == "" || id < c.ID {
-			ends = append(ends, held.ended)
-		}
-	}
-	return ends
 }
 
 func awaitAll(ends []chan struct{}, deadline time.Time) bool {
@@ -138,64 +44,79 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 type turn struct {
 	runner *Runner
 	id     string // empty before the first claim
-	hash   partition.Hash
+	hashes map[partition.Hash]bool
+	// first leads the list of hashes and never changes, because routers of release 0.2 read no other.
+	first partition.Hash
 }
 
-// queueUp claims a hash of the jobs that is claimed already, if there is one, and waits for the earlier
-// claims. It reports whether it has done so.
+// queueUp is called before a round reads. If a hash of its jobs is claimed, it claims them all and waits
+// for the earlier claims. Then it lets further jobs join, and returns all.
 //
 // What the jobs read meanwhile would be outdated by the time that they may commit. The next round of the
-// other side finds this claim in turn. So rounds that keep using one key alternate without conflicts,
-// and claims end as soon as one side pauses.
-func (t *turn) queueUp(jobs []*Job) bool {
-	hash, claimed := t.runner.claims.find(jobs)
-	if !claimed {
-		return false
+// other side finds this claim in turn. So rounds that keep using the same keys alternate without
+// conflicts, and claims end as soon as one side pauses.
+func (t *turn) queueUp(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
+	if !t.runner.claims.cover(jobs) {
+		return jobs
 	}
 	wait := t.runner.config.RetryTime / claimShare
-	t.claim(hash, wait/2)
-	t.await(hash, time.Now().Add(wait))
-	return true
+	deadline := time.Now().Add(wait)
+	t.begin(jobs[0].hashes[0])
+	t.add(jobs)
+	t.announce(wait)
+	t.awaitAll(deadline)
+
+	claimed := len(t.hashes)
+	jobs = withWaiting(jobs)
+	t.add(jobs)
+	if len(t.hashes) > claimed {
+		t.announce(wait)
+		t.awaitAll(deadline)
+	}
+	return jobs
 }
 
-// find returns a claimed hash that one of the jobs declares.
-func (all *claims) find(jobs []*Job) (partition.Hash, bool) {
-	if all.count.Load() == 0 {
-		return 0, false
+// claim starts or renews the claim after a conflict on a hash (X18).
+func (t *turn) claim(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
+	if t.id == "" {
+		t.begin(contested)
 	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
+	t.add(jobs)
+	t.hashes[contested] = true
+	t.announce(2 * attemptTime)
+}
+
+func (t *turn) begin(first partition.Hash) {
+	t.id = t.runner.claims.newID()
+	t.hashes = map[partition.Hash]bool{first: true}
+	t.first = first
+}
+
+// add extends the claim to the hashes that the jobs declare.
+func (t *turn) add(jobs []*Job) {
 	for _, j := range jobs {
 		for _, hash := range j.hashes {
-			if all.byHash[hash] != nil {
-				return hash, true
+			if len(t.hashes) < maxClaimHashes {
+				t.hashes[hash] = true
 			}
 		}
 	}
-	return 0, false
 }
 
-// claim starts or renews the claim. It names one hash: that of the latest conflict (X18).
-func (t *turn) claim(hash partition.Hash, attemptTime time.Duration) {
-	if hash != t.hash {
-		t.end()
-	}
-	if t.id == "" {
-		t.id = t.runner.claims.newID()
-	}
-	t.hash = hash
+func (t *turn) announce(extra time.Duration) {
 	config := &t.runner.config
-	config.Announce(Claim{Hash: hash, ID: t.id, For: config.RetryTime/claimShare + 2*attemptTime})
+	hashes := slices.AppendSeq([]partition.Hash{t.first}, maps.Keys(t.hashes))
+	config.Announce(Claim{Hashes: hashes, ID: t.id, For: config.RetryTime/claimShare + extra})
 }
 
-// await reports whether the claims on a hash that go first have ended before the deadline.
-func (t *turn) await(hash partition.Hash, deadline time.Time) bool {
-	return awaitAll(t.runner.claims.before(Claim{Hash: hash, ID: t.id}), deadline)
+// awaitAll waits for the claims that go before this one on any of its hashes.
+func (t *turn) awaitAll(deadline time.Time) {
+	awaitAll(t.runner.claims.before(t.id, slices.Collect(maps.Keys(t.hashes))...), deadline)
 }
 
 func (t *turn) end() {
 	if t.id != "" {
-		t.runner.config.Announce(Claim{Hash: t.hash, ID: t.id})
+		t.runner.config.Announce(Claim{Hashes: []partition.Hash{t.first}, ID: t.id})
 	}
 }
 
@@ -206,7 +127,7 @@ func (r *round) awaitTurn(tx *Tx) (claimed partition.Hash, ok bool) {
 		return 0, true
 	}
 	for _, e := range tx.entries {
-		if e.written() && !r.turn.await(e.hash, r.deadline) {
+		if e.written() && !awaitAll(r.runner.claims.before(r.turn.id, e.hash), r.deadline) {
 			return e.hash, false
 		}
 	}

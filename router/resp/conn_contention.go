@@ -16,7 +16,7 @@ import (
 // Transactions over shards that want the same keys abort each other, and with enough of them hardly
 // any commits. Jobs on the same keys share a commit instead. So a transaction that a lock has aborted
 // becomes a job. Its queue then holds its hashes, and further writes to those join the queue at once,
-// until it has drained.
+// until it has drained. So do writes to hashes that a round of any router has claimed.
 //
 // A job can fail where locks would not: plain writes can defeat each of its runs, and it needs memory
 // for the values that it reads. The transaction then tries locks again.
@@ -65,7 +65,7 @@ func (t *contender) tryLocks() {
 // writesQueuedKeys is false for a write of one hash, which takes no locks.
 func (t *contender) writesQueuedKeys() bool {
 	runner, txn := t.conn.server.runner, t.request.GetTxn()
-	if runner.Jobs() == 0 || txn != nil && !write.TxnWrites(txn) {
+	if runner.Jobs() == 0 && !runner.Starving() || txn != nil && !write.TxnWrites(txn) {
 		return false
 	}
 	keys, _ := t.keys()

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"encoding/binary"
 	"container/list"
 	"time"
 
@@ -97,7 +98,19 @@ func (c *sharedScripts) flush() {
 }
 
 func (s *Server) announce(c optimistic.Claim) {
-	s.config.Mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hash), DurationUs: c.For.Microseconds()})
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]), DurationUs: c.For.Microseconds()}
+	for _, hash := range c.Hashes[1:] {
+		op.Payload = binary.LittleEndian.AppendUint32(op.Payload, uint32(hash))
+	}
+	s.config.Mesh.Do(op)
+}
+
+func claimOf(op *relaypb.Op) optimistic.Claim {
+	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
+	for rest := op.Payload; len(rest) >= 4; rest = rest[4:] {
+		c.Hashes = append(c.Hashes, partition.Hash(binary.LittleEndian.Uint32(rest)))
+	}
+	return c
 }
 
 // runScriptOp serves all routers, this one too. It compiles nothing, which would delay their messages.
@@ -122,7 +135,7 @@ func (s *Server) runScriptOp(op *relaypb.Op) *relaypb.Result {
 	case relaypb.Verb_VERB_END_FLUSH:
 		s.scripts.endFlush()
 	case relaypb.Verb_VERB_CLAIM_TURN:
-		s.runner.Accept(optimistic.Claim{Hash: partition.Hash(op.Hash), ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond})
+		s.runner.Accept(claimOf(op))
 	default: // not an operation on scripts
 	}
 	return &relaypb.Result{}
