@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// unordered lists the commands whose elements may come in any order.
+var unordered = []string{"keys", "scan"}
+
 // Differ describes how two replies to a command differ. It returns "" if they are equal or
 // differ only as docs/reference/redis.md allows.
 func Differ(args []string, redis, ours string) string {
@@ -19,6 +22,9 @@ func Differ(args []string, redis, ours string) string {
 		return ""
 	}
 	name := strings.ToLower(args[0])
+	if slices.Contains(unordered, name) && sameBulks(redis, ours) {
+		return ""
+	}
 	switch name {
 	case "ttl", "expiretime":
 		return near(redis, ours, 1)
@@ -30,10 +36,6 @@ func Differ(args []string, redis, ours string) string {
 		}
 	case "dbsize": // Redis counts what has expired until it looks at it
 		if atMost(ours, redis) {
-			return ""
-		}
-	case "keys", "scan":
-		if sameBulks(redis, ours) {
 			return ""
 		}
 	case "randomkey":

@@ -58,7 +58,7 @@ func (c *cluster) do(r *kvpb.Request) transact.Result {
 	defer c.mu.Unlock()
 	if get := r.GetGet(); get != nil {
 		c.reads = append(c.reads, string(get.Key))
-	} else {
+	} else if r.GetTxn() != nil {
 		c.commits = append(c.commits, r.GetTxn())
 	}
 	if result := c.instead(r); result != nil {
@@ -68,7 +68,7 @@ func (c *cluster) do(r *kvpb.Request) transact.Result {
 }
 
 func (c *cluster) apply(r *kvpb.Request) transact.Result {
-	if r.GetGet() != nil {
+	if r.GetTxn() == nil {
 		return transact.Result{Response: c.data.Do(r)}
 	}
 	got := c.data.Do(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: r.GetTxn()}}}).GetLargeTxn()

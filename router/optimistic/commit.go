@@ -21,13 +21,16 @@ type commit struct {
 	hash partition.Hash // of one of its keys
 	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
 	small bool
+	ops   bool // it changes collections
 }
 
 // commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
 func (tx *Tx) commitRequest() commit {
 	var writes []*kvpb.TxnOp
 	for _, e := range tx.entries {
-		if e.written() {
+		if len(e.ops) > 0 {
+			writes = e.appendOps(writes)
+		} else if e.written() {
 			writes = append(writes, write.ToTxn(e.request()))
 		}
 	}
@@ -36,6 +39,10 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
+	if tx.writes > 0 {
+		c.ops, c.small = true, false
+		c.txn.NonAtomic, c.txn.ElseOps = false, nil
+	}
 	return c
 }
 
@@ -55,17 +62,18 @@ func (e entry) request() *kvpb.Request {
 
 // comparison returns a commit without writes that succeeds if no key that was read has changed.
 func (tx *Tx) comparison() commit {
-	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}} // no write of a commit can be refused
-	seen, several := false, false
+	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}} // of the writes of a commit, only an op can be refused
+	seen, several, heads := false, false, false
 	for key, e := range tx.entries {
 		several = several || seen && e.hash != c.hash
 		seen, c.hash = true, e.hash
 		if !e.blind {
 			c.txn.Compare = append(c.txn.Compare, Unchanged(e.key, tx.reads[key].GetResponse))
+			heads = heads || tx.reads[key].GetType() != kvpb.ValueType_VALUE_TYPE_STRING
 		}
 	}
 	c.small = !several && len(tx.entries) <= smallTx.keys
-	if c.small && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
+	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
 			c.txn.ElseOps = append(c.txn.ElseOps, write.ToTxn(getRequest(compare.Key)))
 		}
@@ -86,7 +94,7 @@ func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
 func (r *Runner) send(c commit) error {
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
-		return r.sendOverAnyKeys(request, c.hash)
+		return r.sendOverAnyKeys(request, c.hash, c.ops)
 	}
 	reads := c.txn.ElseOps
 	responses := make(chan *kvpb.Response, 1)
@@ -104,7 +112,7 @@ func (r *Runner) send(c commit) error {
 }
 
 // sendOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
-func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash) error {
+func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash, hasOps bool) error {
 	results := make(chan transact.Result, 1)
 	options := transact.Options{Quiet: true, NoVersions: true, Validate: true, MaxAborts: claimAfter}
 	r.config.StartTxn(request, options, func(result transact.Result) { results <- result })
@@ -113,6 +121,8 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash) err
 		hash = *result.Conflict
 	}
 	switch d := result.Response.GetError(); {
+	case hasOps && refusesOps(d):
+		return opsRefused{kvpb.Error(d)}
 	case result.Unavailable:
 		r.Confine()
 		return &conflict{confine: true}
@@ -122,6 +132,8 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash) err
 		return kvpb.Error(d)
 	case !result.Response.GetTxn().Succeeded:
 		return &conflict{hash: hash}
+	case hasOps && !result.Response.GetTxn().Applied:
+		return errRolledBack
 	}
 	return nil
 }

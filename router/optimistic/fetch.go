@@ -13,12 +13,19 @@ const fetchWindow = 64
 
 // fetch is a group of concurrent reads.
 type fetch struct {
-	unsent   [][]byte
+	unsent   []lookup
 	inFlight int
 	results  chan fetched
 	// needed is set if a job cannot go on without the keys. Otherwise they are read in advance, as
 	// far as they fit, and load tries the others again.
 	needed bool
+}
+
+// lookup asks for the record of a key, or for a node that an op on it has missed.
+type lookup struct {
+	key  []byte
+	node uint64
+	op   []byte // nil for the record
 }
 
 type fetched struct {
@@ -36,13 +43,16 @@ func (tx *Tx) prefetch(jobs []*Job) {
 		if !j.Overwrites {
 			tx.addMissing(&f, j.leadingKeys())
 		}
+		if j.alone {
+			break
+		}
 	}
 	_ = tx.await(&f, false) // only a needed read or a suspension is an error
 }
 
 // Prefetch reads in one step the keys that the job's next command is going to use.
 func (tx *Tx) Prefetch(keys [][]byte) error {
-	if tx.runner == nil {
+	if tx.runner == nil || tx.scout.active {
 		return nil
 	}
 	f := &fetch{}
@@ -59,16 +69,16 @@ func (tx *Tx) addMissing(f *fetch, keys [][]byte) {
 		_, used := tx.entries[string(key)]
 		if !asked && !used && command.CheckKey(key) == nil && (tx.failed == nil || tx.failed[partition.Of(key)] == nil) {
 			tx.reads[string(key)] = read{}
-			f.unsent = append(f.unsent, key)
+			f.unsent = append(f.unsent, lookup{key: key})
 		}
 	}
 }
 
-// fetchOne reads a key that was not prefetched. After a failed read of its hash it fails at once,
+// fetchOne reads a key or node that was not prefetched. After a failed read of its hash it fails at once,
 // so that the jobs of a round do not each wait for an unavailable shard.
-func (tx *Tx) fetchOne(key []byte, hash partition.Hash) error {
+func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	if tx.failed[hash] == nil {
-		if err := tx.await(&fetch{unsent: [][]byte{key}, needed: true}, true); err != nil {
+		if err := tx.await(&fetch{unsent: []lookup{l}, needed: true}, true); err != nil {
 			return err
 		}
 	}
@@ -81,9 +91,12 @@ func (tx *Tx) fetchOne(key []byte, hash partition.Hash) error {
 
 // await completes a fetch. During a job's run it may suspend the job instead.
 func (tx *Tx) await(f *fetch, inRun bool) error {
+	if inRun && len(f.unsent) > 0 {
+		tx.waits++
+	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
 		var slow <-chan time.Time
-		if inRun && !tx.rerun {
+		if inRun && !tx.rerun && !tx.scout.active {
 			slow = time.After(slowRead)
 		}
 		select {
@@ -112,9 +125,9 @@ func (tx *Tx) sendReads(f *fetch) {
 		f.results = make(chan fetched, min(len(f.unsent), fetchWindow))
 	}
 	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
-		key := f.unsent[0]
+		l := f.unsent[0]
 		f.unsent = f.unsent[1:]
-		tx.runner.config.Start(getRequest(key), func(r *kvpb.Response) { results <- fetched{key, r} })
+		tx.runner.config.Start(l.request(), func(r *kvpb.Response) { results <- fetched{l.key, r} })
 	}
 }
 
@@ -129,14 +142,27 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 		f.unsent = nil // each window might wait as long again
 		return nil
 	}
-	r := read{GetResponse: result.response.GetGet()}
 	if f.needed {
-		return tx.remember(result.key, r)
+		return tx.keep(result)
 	}
-	if tx.readBytes >= maxCommitBytes || tx.remember(result.key, r) != nil {
+	if tx.readBytes+tx.nodes.bytes >= maxCommitBytes || tx.keep(result) != nil {
 		f.unsent = nil
 	}
 	return nil
+}
+
+func (tx *Tx) keep(result fetched) error {
+	if got := result.response.GetFetchNodes(); got != nil {
+		return tx.rememberNodes(result.key, got)
+	}
+	return tx.remember(result.key, read{GetResponse: result.response.GetGet()})
+}
+
+func (l lookup) request() *kvpb.Request {
+	if l.op != nil {
+		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op}}}
+	}
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: l.key, WithHead: true}}}
 }
 
 func getRequest(key []byte) *kvpb.Request {

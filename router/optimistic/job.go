@@ -22,11 +22,17 @@ type Job struct {
 	Keys [][]byte
 	// Overwrites is set if Run reads none of its Keys.
 	Overwrites bool
+	// Guest is set if the job only joins the queue that holds its hashes, without holding them itself.
+	// A stream of such jobs then does not keep a queue alive (C17). They keep no order.
+	Guest bool
 	// After, if set, is a job that was submitted earlier and must take effect first. Both need Keys.
 	After *Job
 	// Run may be called several times, and only the last call counts. An error discards its
 	// writes. Run must return the errors of Tx, and the cause of its context, unchanged.
 	Run func(context.Context, *Tx) error
+	// Scout, if set, is Run on a state that is partly guessed (C18). It must have no effect outside
+	// the Tx, must use only keys that the user may read, and may be cancelled early. Run follows.
+	Scout func(context.Context, *Tx) error
 	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
 	// must all have the same. After an error the hash is not used. It must not block.
 	Enter func(partition.Hash) error
@@ -37,6 +43,7 @@ type Job struct {
 
 	submitted time.Time
 	queue     queueRef
+	alone     bool              // it shares no commit
 	hashes    []partition.Hash  // of the leading keys, each once
 	hashSpace [1]partition.Hash // saves most jobs an allocation
 	oneHash   bool              // all Keys have hashes[0]

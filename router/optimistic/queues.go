@@ -48,7 +48,7 @@ func (all *assignments) add(j *Job) {
 	if j.queue.serial == 0 {
 		j.queue = all.choose(j)
 	}
-	for _, hash := range j.hashes {
+	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}
 		a := all.byUser[id]
 		if a.jobs == 0 || a.ordered == 0 && j.queue.serial < a.queue.serial {
@@ -77,7 +77,7 @@ func (all *assignments) choose(j *Job) (oldest queueRef) {
 }
 
 func (all *assignments) remove(j *Job) {
-	for _, hash := range j.hashes {
+	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}
 		a := all.byUser[id]
 		a.jobs--
@@ -90,4 +90,11 @@ func (all *assignments) remove(j *Job) {
 		}
 		all.byUser[id] = a
 	}
+}
+
+func (j *Job) heldHashes() []partition.Hash {
+	if j.Guest {
+		return nil
+	}
+	return j.hashes
 }

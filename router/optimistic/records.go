@@ -1,8 +1,6 @@
 package optimistic
 
 import (
-	"slices"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -14,11 +12,9 @@ import (
 
 // records is a Tx as the Store of an evaluator, for one command.
 type records struct {
-	tx   *Tx
-	hash partition.Hash // of the last Get
-	// replaced are the entries that were overwritten since Savepoint, oldest first.
-	replaced    []entry
-	inSavepoint bool
+	tx     *Tx
+	hash   partition.Hash // of the last Get
+	reader nodeReader
 }
 
 // Get never reports an expired record: the shard has returned it, and no key expires during a job.
@@ -28,15 +24,12 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	if err != nil || !e.exists {
 		return nil, false, err
 	}
-	r = &keys.Record{Value: e.value, Expiry: s.tx.clock.expiryOf(e)}
+	r = &keys.Record{Value: e.value, Expiry: s.tx.clock.expiryOf(e), Type: e.typ}
 	if !e.written() {
 		r.Version = s.tx.reads[string(key)].Version
 	}
 	return r, false, nil
 }
-
-// Nodes is never called, because Get returns no head.
-func (*records) Nodes([]byte, *keys.Record, []byte) collection.Nodes { return nil }
 
 // AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
 func (*records) AllowsBlindWrites() bool { return true }
@@ -47,10 +40,16 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 		return 0, err
 	}
 	e.blind = e.blind || !used
-	if s.inSavepoint {
-		s.replaced = append(s.replaced, e)
+	if p := &s.tx.savepoint; p.open {
+		p.entries = append(p.entries, e)
 	}
-	return 0, s.tx.store(s.changed(e, &c))
+	if c.Op == nil {
+		return 0, s.tx.store(s.changed(e, &c))
+	}
+	if e, err = s.afterOp(e, &c); err != nil {
+		return 0, err
+	}
+	return 0, s.tx.store(e)
 }
 
 var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
@@ -63,7 +62,11 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	e.exists = true
 	e.value = c.Record.Value
 	e.expiryMs = c.Record.Expiry
-	e.newValue = e.newValue || c.Kind != command.Expire
+	if c.Kind != command.Expire {
+		e.newValue = true
+		e.typ = collection.String
+		e.ops, e.opBytes = nil, 0
+	}
 	switch {
 	case c.Record.Expiry == 0:
 		e.newExpiry = never
@@ -80,20 +83,10 @@ func (*records) Version() uint64 { return 0 }
 
 func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 
-// Level is the newest whatever the shard's. A commit holds only plain writes, which every replica
-// applies alike.
+// Level is the newest whatever the shard's. A commit holds plain writes, which every replica
+// applies alike, and ops, which a shard below their level refuses.
 func (*records) Level() level.Level { return level.Newest }
 
-func (s *records) Savepoint() { s.inSavepoint = true }
+func (s *records) Savepoint() { s.tx.openSavepoint() }
 
-// Rollback leaves the keys that were read among those that the commit compares, since they decided the failure.
-func (s *records) Rollback() error {
-	for _, e := range slices.Backward(s.replaced) {
-		if e.blind && !e.written() { // it was not used before
-			s.tx.forget(e.key)
-		} else if err := s.tx.store(e); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (s *records) Rollback() error { return s.tx.returnToSavepoint() }

@@ -1,6 +1,8 @@
 package optimistic
 
 import (
+	"errors"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -12,6 +14,14 @@ import (
 // Records that the round has written have no version yet. A write whose condition fails returns
 // the record only on request, because responses count against a job's limits.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
+	response, err := tx.do(r)
+	if errors.Is(err, errDeferred) {
+		return guessReply(r)
+	}
+	return response, err
+}
+
+func (tx *Tx) do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
 		return tx.get(get)
 	}
@@ -45,11 +55,12 @@ func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 }
 
 func (tx *Tx) get(r *kvpb.GetRequest) (*kvpb.Response, error) {
-	out, err := tx.evaluate(&command.Command{Kind: command.Read, Key: r.Key, ReturnPrevious: !r.OmitValue})
+	c := write.ReadOf(r)
+	out, err := tx.evaluate(&c)
 	if err != nil {
 		return nil, err
 	}
-	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: write.ReadResponse(&out, tx.records.Now())}}, nil
+	return write.AnswerGet(&c, &out, tx.records.Now()), nil
 }
 
 // failsOnExistingKey reports whether c is an atomic batch that must create a key which exists
@@ -73,8 +84,20 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 
 func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	tx.records = records{tx: tx}
+	if !tx.savepoint.open {
+		defer tx.closeSavepoint()
+	}
 	evaluator := effect.Evaluator{Store: &tx.records}
 	return evaluator.Apply(c)
+}
+
+// Seen returns whether a key that the job has used exists, and its version unless the round has written it.
+func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
+	e := tx.entries[string(key)]
+	if !e.exists || e.written() {
+		return &kvpb.GetResponse{Found: e.exists}
+	}
+	return &kvpb.GetResponse{Found: true, Version: tx.reads[string(key)].Version}
 }
 
 // Holds reports whether all comparisons hold.

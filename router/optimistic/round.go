@@ -66,7 +66,7 @@ func (r *round) commit() error {
 	defer tx.reset()
 	for conflicts := 0; ; {
 		err := r.attempt(tx)
-		if r.failJobsOfShard(err) {
+		if r.separateJobs(err) || r.failJobsOfShard(err) {
 			tx.restart(&conflict{})
 			continue
 		}
@@ -160,10 +160,19 @@ func (r *round) postponeAllBut(hash partition.Hash) {
 
 // runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.
 func (r *round) runJobs(tx *Tx) error {
-	began, rest := time.Now(), r.jobs
+	began, rest, waits := time.Now(), r.jobs, tx.waits
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < maxRunTime); rest = rest[1:] {
 		j := rest[0]
+		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone) {
+			break
+		}
+		if tx.waits > waits && !j.alone {
+			paused := time.Now()
+			tx.scoutAhead(rest)
+			began = began.Add(time.Since(paused))
+		}
+		waits = tx.waits
 		tx.limit = smallTx
 		if len(r.jobs) == 0 && !tx.confined {
 			tx.limit = largeTx

@@ -5,6 +5,9 @@
 // state of each key (commit.go). After a conflict the function runs again. A function acts at one
 // moment, both in what it reads (validate.go) and in its TTLs (clock.go).
 //
+// Of a collection it holds the head and the nodes that its ops have needed (collection_nodes.go), and
+// the commit repeats the ops that changed it (collection_ops.go).
+//
 // A user's functions that declare a common hash wait in one queue (queues.go), so they do not
 // conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
 // key, the less a call costs. Rounds that conflict take turns, and plain writes yield (turn.go, claims.go).
@@ -17,6 +20,7 @@
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
 //	the keys and bytes of one transaction      tx.go
 //	when a slow function gives way             round.go, suspend.go
+//	when undeclared keys are read in advance   scout.go
 //	what happens below level.Transactions      confine.go
 package optimistic
 
@@ -62,6 +66,7 @@ type Config struct {
 // Runner runs jobs. It is safe for concurrent use.
 type Runner struct {
 	Commits, Conflicts atomic.Int64
+	Scouts             atomic.Int64 // passes that found something to read
 
 	config  Config
 	jobs    atomic.Int64

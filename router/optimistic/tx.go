@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -39,12 +40,31 @@ var (
 
 func newLimit(keys int) *limit {
 	return &limit{keys, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-		"the transaction uses more than %d keys or writes more than %d bytes; nothing was written: split it", keys, maxCommitBytes)}
+		"the transaction uses more than %d keys or writes more than %d bytes, or changes collections too often; nothing was written: split it", keys, maxCommitBytes)}
 }
 
-func (l *limit) allows(keys, bytes int) bool {
-	return keys <= l.keys && bytes <= maxCommitBytes && bytes+keys*framingBytes <= command.MaxBatchBytes
+func (l *limit) allows(keys int, s size) bool {
+	parts := 2*keys + s.writes
+	return keys <= l.keys && parts <= command.MaxTxnOps &&
+		s.commitBytes <= maxCommitBytes && s.commitBytes+(keys+s.writes)*framingBytes <= command.MaxBatchBytes
 }
+
+// size is what entries take beyond what any entry does.
+type size struct {
+	commitBytes int
+	writes      int // that collections add to the commit
+	headBytes   int // of changed collections
+}
+
+// replacing returns the size after an entry has changed.
+func (s size) replacing(old, e *entry) size {
+	before, after := old.size(), e.size()
+	return size{
+		s.commitBytes + after.commitBytes - before.commitBytes, s.writes + after.writes - before.writes, s.headBytes + after.headBytes - before.headBytes,
+	}
+}
+
+func (s size) memory() int { return s.commitBytes + s.writes*opOverhead + s.headBytes }
 
 // Tx is the state of the keys as the jobs of a round see and change it.
 type Tx struct {
@@ -56,6 +76,10 @@ type Tx struct {
 	clock    clock
 	failed   map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
+	nodes nodes
+	scout scout
+	waits int // for reads during runs
+
 	// Of the current job.
 	job         *Job
 	limit       *limit
@@ -64,6 +88,7 @@ type Tx struct {
 	readFailed  bool    // its error is that of the shard
 	ttlFromRead bool    // see clock
 	records     records // of its current command
+	savepoint   savepoint
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
 	// to change reads, readBytes, entries or compared.
@@ -75,8 +100,9 @@ type Tx struct {
 	entries map[string]entry
 	undo    map[string]entry // what the current job replaced
 
-	readBytes, commitBytes int
-	held                   int // bytes for which the budget is charged
+	size
+	readBytes int
+	held      int // bytes for which the budget is charged
 }
 
 // read is a key's record in the shard.
@@ -91,20 +117,26 @@ type entry struct {
 	hash     partition.Hash
 	blind    bool // it was overwritten without being read
 	exists   bool
-	value    []byte
+	typ      collection.Type
+	value    []byte // of a collection: its head
 	expiryMs uint64 // read it through clock.expiryOf
 
-	newValue  bool
+	newValue  bool // what the shard holds was deleted or overwritten
 	newExpiry *kvpb.Expiry
+	ops       []sentOp // that have changed the key since
+	opBytes   int
 }
 
-func (e entry) written() bool { return e.newValue || e.newExpiry != nil }
+func (e entry) written() bool { return e.newValue || e.newExpiry != nil || len(e.ops) > 0 }
 
-func (e entry) commitBytes() int {
-	if e.newValue {
-		return 2*len(e.key) + len(e.value)
+func (e *entry) size() size {
+	switch {
+	case len(e.ops) > 0: // with a deletion before them, and an expiry after them
+		return size{3*len(e.key) + e.opBytes, len(e.ops) + 1, len(e.value)}
+	case e.newValue:
+		return size{commitBytes: 2*len(e.key) + len(e.value)}
 	}
-	return 2 * len(e.key)
+	return size{commitBytes: 2 * len(e.key)}
 }
 
 func newTx(r *Runner) *Tx {
@@ -128,7 +160,7 @@ func (tx *Tx) remember(key []byte, r read) error {
 // reserve charges the budget for n more bytes.
 func (tx *Tx) reserve(n int) error {
 	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
-	need := max(tx.held, overhead+tx.readBytes+tx.commitBytes+n)
+	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+n)
 	if !tx.runner.config.Budget.TryGrow(tx.held, need) {
 		return errNoMemory
 	}
@@ -145,6 +177,9 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	e, used = tx.entries[string(key)]
 	if !used {
 		e = entry{key: key, hash: partition.Of(key)}
+	}
+	if tx.scout.active {
+		return e, used, nil
 	}
 	if tx.confined {
 		return e, used, tx.checkConfined(key, e.hash)
@@ -163,27 +198,31 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		return e, nil
 	}
 	if tx.reads[string(key)].GetResponse == nil {
-		if err := tx.fetchOne(key, e.hash); err != nil {
+		if tx.scout.defers(lookup{key: key}) {
+			return e, tx.store(e)
+		}
+		if err := tx.fetchOne(lookup{key: key}, e.hash); err != nil {
 			return entry{}, err
 		}
 	}
 	r := tx.reads[string(key)]
 	tx.clock.learn(e.hash, r.GetResponse)
 	e.exists, e.value, e.expiryMs = r.Found, r.Value, r.ExpiryMs
+	e.typ = collection.Type(r.Type)
 	return e, tx.store(e)
 }
 
 func (tx *Tx) store(e entry) error {
 	key := string(e.key)
 	old, used := tx.entries[key]
-	keys, growth := len(tx.entries), e.commitBytes()-old.commitBytes()
+	keys, grown := len(tx.entries), tx.replacing(&old, &e)
 	if !used {
 		keys++
 	}
-	if !tx.limit.allows(keys, tx.commitBytes+growth) {
+	if !tx.limit.allows(keys, grown) {
 		return tx.limit.err
 	}
-	if err := tx.reserve(growth); err != nil {
+	if err := tx.reserve(grown.memory() - tx.memory()); err != nil {
 		return err
 	}
 	if _, saved := tx.undo[key]; !saved {
@@ -195,14 +234,15 @@ func (tx *Tx) store(e entry) error {
 		tx.compared++
 	}
 	tx.mu.Unlock()
-	tx.commitBytes += growth
+	tx.size = grown
 	tx.recordFound(e)
 	return nil
 }
 
 // forget undoes the blind write with which the current job first used a key.
 func (tx *Tx) forget(key []byte) {
-	tx.commitBytes -= tx.entries[string(key)].commitBytes()
+	e := tx.entries[string(key)]
+	tx.size = tx.replacing(&e, &entry{})
 	delete(tx.undo, string(key))
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -224,15 +264,21 @@ func (tx *Tx) begin(j *Job) {
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
+	tx.clearUndo()
+}
+
+func (tx *Tx) clearUndo() {
 	clear(tx.undo)
+	clear(tx.nodes.undo)
 }
 
 // rollBack discards what the current job did.
 func (tx *Tx) rollBack() {
 	tx.validated = 0
+	tx.nodes.restore(tx.nodes.undo)
 	for key, old := range tx.undo {
 		e := tx.entries[key]
-		tx.commitBytes += old.commitBytes() - e.commitBytes()
+		tx.size = tx.replacing(&e, &old)
 		if old.key != nil {
 			tx.entries[key] = old
 			continue
@@ -257,7 +303,9 @@ func (tx *Tx) restart(c *conflict) {
 func (tx *Tx) reset() {
 	tx.runner.config.Budget.Release(budget.Cost(tx.held))
 	tx.readBytes = 0
-	tx.commitBytes = 0
+	tx.size = size{}
+	tx.nodes = nodes{}
+	tx.scout = scout{}
 	tx.held = 0
 	tx.compared = 0
 	tx.failed = nil

@@ -89,11 +89,7 @@ func (w *writer) info(c *command) {
 	w.text(c.name)
 	w.int(int64(c.arity))
 	w.words(strings.Fields(c.flags))
-	if c.keys == countedKeys {
-		w.int(0)
-	} else {
-		w.int(int64(c.keys.first))
-	}
+	w.int(int64(c.keys.first))
 	w.int(int64(c.keys.last))
 	w.int(int64(c.keys.step))
 	w.words(c.aclCategories())
@@ -112,10 +108,13 @@ func (w *writer) words(words []string) {
 	}
 }
 
+const categoryOrder = `keyspace read write set sortedset list hash string bitmap hyperloglog stream pubsub admin fast slow blocking
+	dangerous connection transaction scripting`
+
 // aclCategories lists them in Redis's order.
 func (c *command) aclCategories() []string {
 	has := strings.Fields(c.categories)
-	for flag, category := range map[string]string{"readonly": "read", "write": "write"} {
+	for flag, category := range map[string]string{"readonly": "read", "write": "write", "blocking": "blocking"} {
 		if c.hasFlag(flag) && c.group != "scripting" {
 			has = append(has, category)
 		}
@@ -126,57 +125,12 @@ func (c *command) aclCategories() []string {
 		has = append(has, "slow")
 	}
 	var sorted []string
-	for _, category := range []string{"keyspace", "read", "write", "string", "bitmap", "pubsub", "admin", "fast", "slow", "dangerous", "connection", "transaction", "scripting"} {
+	for _, category := range strings.Fields(categoryOrder) {
 		if slices.Contains(has, category) {
 			sorted = append(sorted, "@"+category)
 		}
 	}
 	return sorted
-}
-
-// keySpecs says in the newer form which arguments are keys.
-func (w *writer) keySpecs(c *command) {
-	if c.keys == noKeys {
-		w.array(0)
-		return
-	}
-	w.array(1)
-	w.dict(3)
-	w.text("flags")
-	switch {
-	case c.group == "pubsub":
-		w.words([]string{"not_key"})
-	case c.hasFlag("write") || c.keys == countedKeys && !c.hasFlag("readonly"):
-		w.words([]string{"RW", "access", "update"})
-	default:
-		w.words([]string{"RO", "access"})
-	}
-	w.text("begin_search")
-	if c.keys == countedKeys {
-		w.spec("index", "index", c.keys.first-1)
-		w.text("find_keys")
-		w.spec("keynum", "keynumidx", 0, "firstkey", 1, "keystep", 1)
-		return
-	}
-	w.spec("index", "index", c.keys.first)
-	w.text("find_keys")
-	last := c.keys.last
-	if last > 0 {
-		last -= c.keys.first // Redis counts it from the first key
-	}
-	w.spec("range", "lastkey", last, "keystep", c.keys.step, "limit", 0)
-}
-
-func (w *writer) spec(kind string, pairs ...any) {
-	w.dict(2)
-	w.text("type")
-	w.text(kind)
-	w.text("spec")
-	w.dict(len(pairs) / 2)
-	for i := 0; i < len(pairs); i += 2 {
-		w.text(pairs[i].(string))
-		w.int(int64(pairs[i+1].(int)))
-	}
 }
 
 func runCommandDocs(c *conn, w *writer, args [][]byte) {

@@ -2,6 +2,7 @@ package resp_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/redistest"
@@ -28,5 +29,23 @@ func TestRepliesMatchRedis(t *testing.T) {
 			redistest.Run(t, theirs, ours, redistest.Transactions(seed, steps/2))
 			redistest.Run(t, theirs, ours, redistest.TransactionsOverAnyKeys(seed, steps/2))
 		})
+	}
+}
+
+// matchRedis compares random sequences of the commands that draw makes, each way in both protocols.
+func matchRedis(t *testing.T, keys []string, draw func(*rand.Rand) []string) {
+	t.Helper()
+	redis, store := redistest.Redis(t), newFakeStore()
+	_, addr := serve(t, store, nil)
+	seeds := 4
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range uint64(seeds) {
+		theirs, ours := redistest.Dial(t, redis), redistest.Dial(t, addr)
+		proto := fmt.Sprint(2 + seed%2)
+		theirs.Do("hello", proto)
+		ours.Do("hello", proto)
+		redistest.Run(t, theirs, ours, redistest.ThreeWays(seed, 400, keys, draw))
 	}
 }

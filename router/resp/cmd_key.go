@@ -2,6 +2,7 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -31,7 +32,7 @@ func keyCommands() []command {
 		},
 		{
 			name: "type", arity: 2, flags: "readonly fast", keys: oneKey, categories: "keyspace", group: "generic", since: "1.0.0",
-			complexity: "O(1)", summary: "Get the type of a key: string or none", plan: planType,
+			complexity: "O(1)", summary: "Get the type of a key", plan: planType,
 		},
 	}
 }
@@ -80,5 +81,5 @@ var replyType = onSuccess(func(w *writer, responses []*kvpb.Response) {
 		w.simple("none")
 		return
 	}
-	w.simple("string")
+	w.simple(collection.Type(responses[0].GetGet().Type).String())
 })

@@ -77,14 +77,14 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 		s = planRequests(in)
 		for _, req := range s.requests {
 			x.keys = req.appendKeys(x.keys)
-			x.needJob = x.needJob || in.cmd.needsJob || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
+			x.needJob = x.needJob || req.derive != nil || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
 		}
 		if c.tracker != nil {
 			s.reply = c.track(in.cmd, s.requests, s.reply)
 		}
 	case in.cmd.configure != nil:
 		s.reply = okUnless(in.cmd.configure(c, in.args))
-	case in.cmd.keys == countedKeys:
+	case in.cmd.runsScript:
 		call, errText := c.parseEval(in)
 		if errText != "" {
 			return step{reply: fails(errText)}
@@ -181,12 +181,13 @@ func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
 				positions = append(positions, position{n, len(txn.ThenOps), &s.responses[j]})
 				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.request))
 				txns[n].write = txns[n].write || req.write
+				txns[n].ops = txns[n].ops || req.ops
 			}
 		}
 	}
 	return txns, func(w *writer, results []*kvpb.Response) {
 		d := failure(results)
-		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED) {
+		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].ops) {
 			w.fail(errCrossSlot(x.keys, len(x.watched) == 0))
 			return
 		}

@@ -4,60 +4,47 @@ import (
 	"bytes"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/optimistic"
-	shardcmd "github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// renameCommands write what they have read, so they run as jobs.
+// renameCommands write what they have read, so they are composed.
 func renameCommands() []command {
-	rows := []command{
-		{name: "rename", arity: 3, flags: "write", since: "1.0.0", summary: "Rename a key", plan: planRename(nil)},
-		{name: "renamenx", arity: 3, flags: "write fast", since: "1.0.0", summary: "Rename a key unless the new name exists", plan: planRename(absent())},
-		{name: "copy", arity: -3, flags: "write denyoom", since: "6.2.0", summary: "Copy a key", plan: planCopy},
+	const complexity = "O(N) where N is the size of the value"
+	row := rowsOf("generic")
+	return []command{
+		row("rename", 3, "write", "1.0.0", complexity, "Rename a key", planRename(true)).on(twoKeys),
+		row("renamenx", 3, "write fast", "1.0.0", complexity, "Rename a key unless the new name exists", planRename(false)).on(twoKeys),
+		row("copy", -3, "write denyoom", "6.2.0", complexity, "Copy a key", planCopy).on(twoKeys),
 	}
-	for i := range rows {
-		row := &rows[i]
-		row.keys = keySpec{1, 2, 1}
-		row.group = "generic"
-		row.categories = "keyspace"
-		row.complexity = "O(N) where N is the size of the value"
-		row.needsJob = true
-	}
-	return rows
 }
 
-func planRename(condition *kvpb.Condition) func(*planner, [][]byte) reply {
+func planRename(replace bool) planFunc {
 	return func(p *planner, args [][]byte) reply {
 		from, to := args[1], args[2]
-		p.copyKey(from, to, condition)
-		remove := write.Write{Op: shardcmd.Delete, Key: from}
-		p.write(&remove)
-		p.requests[2].derive = func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error) {
-			if !copied(earlier) {
-				return tx.Do(noWrite(from))
+		return p.compose(keysReadByCopy(args, replace), args[1:3], func(k *composer) (collection.Value, error) {
+			found, copied, err := k.copyKey(from, to, replace)
+			if copied && err == nil {
+				_, err = k.del(from)
 			}
-			return tx.Do(remove.Request())
-		}
-		return func(w *writer, responses []*kvpb.Response) {
 			switch {
-			case !responses[0].GetGet().GetFound():
-				w.fail("ERR no such key")
-			case condition == nil:
-				w.ok()
-			default:
-				w.truth(copied(responses))
+			case err != nil:
+				return nullValue, err
+			case !found:
+				return nullValue, commandError("ERR no such key")
+			case replace:
+				return okValue, nil
 			}
-		}
+			return truthValue(copied), nil
+		})
 	}
 }
 
 func planCopy(p *planner, args [][]byte) reply {
-	condition := absent()
+	replace := false
 	for i := 3; i < len(args); i++ {
 		switch option := lower(args[i]); {
 		case option == "replace":
-			condition = nil
+			replace = true
 		case option == "db" && i+1 < len(args):
 			i++
 			if db, ok := parseInt(args[i]); !ok {
@@ -72,29 +59,80 @@ func planCopy(p *planner, args [][]byte) reply {
 	if bytes.Equal(args[1], args[2]) {
 		return fails("ERR source and destination objects are the same")
 	}
-	p.copyKey(args[1], args[2], condition)
-	return func(w *writer, responses []*kvpb.Response) { w.truth(copied(responses)) }
+	return p.compose(keysReadByCopy(args, replace), args[2:3], func(k *composer) (collection.Value, error) {
+		_, copied, err := k.copyKey(args[1], args[2], replace)
+		return truthValue(copied), err
+	})
 }
 
-// copyKey plans a read of one key, and a put of its value and expiry to another.
-func (p *planner) copyKey(from, to []byte, condition *kvpb.Condition) {
-	p.get(from)
-	p.write(&write.Write{Op: shardcmd.Put, Key: to, Condition: condition})
-	p.requests[1].derive = func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error) {
-		source := earlier[0].GetGet()
-		if !source.GetFound() || bytes.Equal(from, to) {
-			return tx.Do(noWrite(to))
+func keysReadByCopy(args [][]byte, replace bool) [][]byte {
+	if replace {
+		return args[1:2]
+	}
+	return args[1:3]
+}
+
+func truthValue(yes bool) collection.Value {
+	if yes {
+		return intValue(1)
+	}
+	return intValue(0)
+}
+
+// copyKey gives a key the value and the expiry of another.
+func (k *composer) copyKey(from, to []byte, replace bool) (found, copied bool, err error) {
+	if invalidKey(to) {
+		return false, false, commandError(errInvalidKey(to))
+	}
+	t, found, err := k.typeOf(from)
+	if err != nil {
+		return false, false, err
+	}
+	if !found || bytes.Equal(from, to) {
+		_, err = k.job.tx.Do(noWrite(to))
+		return found, false, err
+	}
+	if !replace {
+		if _, taken, err := k.typeOf(to); taken || err != nil {
+			return true, false, err
 		}
-		put := write.Write{Op: shardcmd.Put, Key: to, Condition: condition, Value: source.Value}
-		response, err := tx.Do(put.Request())
-		if err == nil && response.GetPut().GetApplied() {
-			err = tx.CopyExpiry(from, to)
+	}
+	if t == collection.String {
+		err = k.copyString(from, to)
+	} else {
+		err = k.copyCollection(from, to)
+	}
+	if err != nil {
+		return true, false, err
+	}
+	return true, true, k.job.tx.CopyExpiry(from, to)
+}
+
+func (k *composer) copyString(from, to []byte) error {
+	value, _, err := k.get(from)
+	if err != nil {
+		return err
+	}
+	return k.put(to, value, false)
+}
+
+// copyCollection ends at the latest when the job may write no more.
+func (k *composer) copyCollection(from, to []byte) error {
+	for offset := uint64(0); ; {
+		dumped, err := k.run(from, collection.DumpOp(offset))
+		if err != nil {
+			return err
 		}
-		return response, err
+		piece, err := collection.ParsePiece(dumped.Bytes)
+		if err != nil {
+			return err
+		}
+		if _, err := k.run(to, collection.LoadOp(dumped.Bytes)); err != nil || piece.Last {
+			return err
+		}
+		offset += uint64(len(piece.Elements))
 	}
 }
-
-func copied(responses []*kvpb.Response) bool { return responses[1].GetPut().GetApplied() }
 
 // noWrite still uses the key, so that below level.Transactions keys with different tags are refused
 // whatever they hold.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 const (
@@ -24,20 +25,30 @@ const (
 
 // scanOptions holds the arguments of SCAN.
 type scanOptions struct {
-	cursor uint64
-	count  int
-	match  glob
-	none   bool // TYPE is not string, so nothing matches
+	cursor   uint64
+	count    int
+	match    glob
+	typeName *string // of TYPE; an unknown one matches no key
 }
 
+// parseScanOptions reads the arguments of HSCAN, SSCAN or ZSCAN from the cursor on.
+func parseScanOptions(args [][]byte) (scanOptions, string) {
+	o, errText := parseScan(args)
+	if errText == "" && o.typeName != nil {
+		return o, errSyntax
+	}
+	return o, errText
+}
+
+// parseScan reads the arguments of SCAN from the cursor on.
 func parseScan(args [][]byte) (scanOptions, string) {
 	o := scanOptions{count: defaultScanCount, match: glob("*")}
 	var ok bool
-	o.cursor, ok = parseCursor(args[1])
+	o.cursor, ok = parseCursor(args[0])
 	if !ok {
 		return o, "ERR invalid cursor"
 	}
-	for i := 2; i < len(args); i += 2 {
+	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return o, errSyntax
 		}
@@ -55,7 +66,7 @@ func parseScan(args [][]byte) (scanOptions, string) {
 		case "match":
 			o.match = arg
 		case "type":
-			o.none = lower(arg) != "string"
+			o.typeName = new(lower(arg))
 		default:
 			return o, errSyntax
 		}
@@ -76,7 +87,7 @@ func parseCursor(arg []byte) (uint64, bool) {
 // runScan serves SCAN: the keys after the cursor's position, in key order. A
 // key that is there from the first call to the last is returned exactly once.
 func runScan(c *conn, w *writer, args [][]byte) {
-	o, errText := parseScan(args)
+	o, errText := parseScan(args[1:])
 	if errText != "" {
 		w.fail(errText)
 		return
@@ -147,7 +158,8 @@ func (c *conn) walk(r *kvpb.ScanRequest, o scanOptions) (scanPage, error) {
 	err := c.scan(r, func(record *kvpb.Record) bool {
 		seen++
 		page.last = record.Key
-		if !o.none && (o.match.all() || o.match.matches(record.Key)) {
+		ofType := o.typeName == nil || *o.typeName == collection.Type(record.Type).String()
+		if ofType && (o.match.all() || o.match.matches(record.Key)) {
 			page.keys = append(page.keys, record.Key)
 			size += len(record.Key)
 		}

@@ -185,7 +185,7 @@ func planGetEx(p *planner, args [][]byte) reply {
 		return fails(errText)
 	case o.badExpiry != "":
 		p.head(args[1])
-		return onSuccess(func(w *writer, responses []*kvpb.Response) {
+		return onString(func(w *writer, responses []*kvpb.Response) {
 			if !responses[0].GetGet().GetFound() {
 				w.null() // Redis looks for the key before it looks at the time
 				return
@@ -211,12 +211,19 @@ func planMGet(p *planner, args [][]byte) reply {
 	return replyEachValue
 }
 
-var replyEachValue = onSuccess(func(w *writer, responses []*kvpb.Response) {
+// replyEachValue gives nil for a collection.
+func replyEachValue(w *writer, responses []*kvpb.Response) {
+	for _, a := range responses {
+		if d := a.GetError(); d != nil && !d.WrongType {
+			w.fail(textOf(d))
+			return
+		}
+	}
 	w.array(len(responses))
 	for _, a := range responses {
 		w.value(a.GetGet())
 	}
-})
+}
 
 func replyValues(w *writer, s summary) {
 	if s.failed > 0 {

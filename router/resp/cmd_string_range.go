@@ -11,9 +11,20 @@ func planStrLen(p *planner, args [][]byte) reply {
 	return replyLength
 }
 
-var replyLength = onSuccess(func(w *writer, responses []*kvpb.Response) {
+var replyLength = onString(func(w *writer, responses []*kvpb.Response) {
 	w.int(int64(responses[0].GetGet().GetLength()))
 })
+
+// onString is onSuccess for a read without the value, which a store allows on a key of any type.
+func onString(r reply) reply {
+	return onSuccess(func(w *writer, responses []*kvpb.Response) {
+		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {
+			w.fail(errWrongType)
+			return
+		}
+		r(w, responses)
+	})
+}
 
 func planAppend(p *planner, args [][]byte) reply {
 	p.write(&write.Write{Op: shardcmd.Append, Key: args[1], Value: args[2]})

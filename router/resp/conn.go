@@ -119,7 +119,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.writer = writer{proto: 2, flush: c.flush, buffers: &s.buffers}
 	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
-	c.batch.startTxn = c.startTxn
+	c.batch.startTxn, c.batch.startOps = c.startTxn, c.startOps
+	c.batch.hasCollections = &s.hasCollections
 	c.active.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)
@@ -305,7 +306,7 @@ func (c *conn) plan(cmd *command, q request, group *keyGroup) {
 	} else if c.tracker != nil {
 		r = c.track(cmd, c.planner.requests, r)
 	}
-	if (cmd.needsJob || c.planner.needsJob) && c.planner.refusal == "" {
+	if c.planner.needsJob && c.planner.refusal == "" {
 		c.planner.requests, r = c.stepAsJob(cmd.keysOf(q.args), step{requests: c.planner.requests, reply: r})
 	}
 	if group != nil {

@@ -80,7 +80,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		c.quit = errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
 		return errText
 	}
-	if cmd.keys == countedKeys { // before the script writes its other keys, or delays the scripts of this one
+	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
 		if d := c.caller.AuthorizeDeclared(cmd.name, cmd.keysOf(args)); d != nil {
 			return refusalText(d)
 		}

@@ -60,6 +60,9 @@ type batch struct {
 	seed    maphash.Seed
 	// startTxn starts a request with anyKeys.
 	startTxn func(*kvpb.Request, transact.Options, func(transact.Result))
+	// startOps starts any other request with ops that writes.
+	startOps       func(*kvpb.Request, func(*kvpb.Response))
+	hasCollections *atomic.Bool // see Server
 	// observe, if set, sees each response before its reply is written.
 	observe func(req *keyRequest, response *kvpb.Response)
 
@@ -109,6 +112,7 @@ type slot struct {
 	keyRequest
 	at       int                     // its place in the batch
 	merged   *kvpb.BatchWriteRequest // set if it carries several writes
+	reads    *kvpb.TxnRequest        // set if it carries several reading ops
 	response atomic.Pointer[kvpb.Response]
 	held     int // bytes of the response
 	heldIn   *budget.Budget
@@ -150,7 +154,7 @@ func (b *batch) admits(requests []keyRequest) bool {
 			return false
 		}
 		s := b.find(requests[i].key)
-		if s != nil && !requests[i].wholeTag && !s.canShare(&requests[i]) {
+		if s != nil && !requests[i].wholeTag && !b.canShare(s, &requests[i]) {
 			return false
 		}
 		if requests[i].returnsValues() && s == nil && b.returning.full() {
@@ -161,7 +165,7 @@ func (b *batch) admits(requests []keyRequest) bool {
 }
 
 // canShare reports whether a request of the same key may share the slot.
-func (s *slot) canShare(req *keyRequest) bool {
+func (b *batch) canShare(s *slot, req *keyRequest) bool {
 	switch {
 	case !bytes.Equal(s.key, req.key): // hash collision
 		return false
@@ -169,12 +173,14 @@ func (s *slot) canShare(req *keyRequest) bool {
 		return false
 	case s.group != req.group:
 		return false // a group fails as a whole, and may return no versions
-	case s.level != req.level:
+	case s.level != req.level && !b.hasCollections.Load():
 		return false // a shard below the higher level would refuse both
 	case s.write && req.write && req.showsPrevious && s.hasPrevious:
 		return false // one response cannot hold several large values
 	case s.write && req.write:
 		return s.bytes+req.bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
+	case !s.write && !req.write && (s.ops || req.ops):
+		return s.ops && req.ops && s.bytes+req.bytes <= maxMergedBytes && len(s.reads.GetThenOps()) < window
 	case !s.write && !req.write:
 		return s.request.GetGet().OmitValue == req.request.GetGet().OmitValue
 	}
@@ -188,8 +194,11 @@ func (b *batch) place(req keyRequest) ref {
 		return b.push(req)
 	}
 	s := b.find(req.key)
-	if s == nil || !s.canShare(&req) {
+	if s == nil || !b.canShare(s, &req) {
 		return b.push(req)
+	}
+	if !req.write && req.ops {
+		return s.addRead(&req)
 	}
 	if !req.write {
 		return ref{s, 0}
@@ -200,6 +209,7 @@ func (b *batch) place(req keyRequest) ref {
 	}
 	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.request))
 	s.bytes += req.bytes
+	s.ops = s.ops || req.ops
 	s.hasPrevious = s.hasPrevious || req.hasPrevious
 	return ref{s, len(s.merged.Writes) - 1}
 }
@@ -249,7 +259,7 @@ func (b *batch) fill(s *slot, r *kvpb.Response) {
 
 // valueBytes is what the values of a response take.
 func (s *slot) valueBytes(r *kvpb.Response) int {
-	if s.wholeTag {
+	if s.wholeTag || s.ops {
 		return r.SizeVT()
 	}
 	if !s.write {
@@ -332,6 +342,8 @@ func (b *batch) start(upTo int) {
 			s.job.start(s.respond)
 		case s.anyKeys:
 			b.startTxn(s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
+		case s.ops && s.write:
+			b.startOps(s.request, s.respond)
 		default:
 			b.store.Start(b.ctx, s.request, s.respond)
 		}
@@ -375,6 +387,9 @@ func (b *batch) await(r ref) *kvpb.Response {
 		b.waited = true
 	}
 	response := s.response.Load()
+	if s.reads != nil {
+		return b.nthRead(s, response, r.nth)
+	}
 	if s.merged == nil || response.GetError() != nil {
 		return response
 	}
@@ -388,7 +403,7 @@ func (b *batch) clear() {
 		s.heldIn.Release(s.held)
 		s.response.Store(nil)
 		s.keyRequest = keyRequest{}
-		s.merged = nil
+		s.merged, s.reads = nil, nil
 		s.held = 0
 	}
 	clear(b.calls)

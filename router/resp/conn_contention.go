@@ -21,6 +21,10 @@ import (
 // A job can fail where locks would not: plain writes can defeat each of its runs, and it needs memory
 // for the values that it reads. The transaction then tries locks again.
 //
+// A write to a collection is a contender too, although it takes no locks. It joins the queue that holds
+// its hash, because it would otherwise defeat the scripts there (C17). It also becomes a job if the
+// shard cannot keep its result for a retry: a job reads first, and commits without a result (C12).
+//
 // It changes its way only after a refusal, which had no effect (X10).
 type contender struct {
 	conn    *conn
@@ -28,6 +32,7 @@ type contender struct {
 	request *kvpb.Request
 	options transact.Options
 	respond func(transact.Result)
+	oneHash bool // it needs no coordinator
 
 	queuedAt time.Time // when it first became a job
 	lastTry  bool      // it does not become one again
@@ -49,12 +54,28 @@ func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transa
 	t.tryLocks()
 }
 
-// tryLocks gives the transaction to the coordinator, until a lock aborts it.
+// startOps starts a write of one hash that holds ops, and whose rights have been checked.
+func (c *conn) startOps(r *kvpb.Request, respond func(*kvpb.Response)) {
+	t := &contender{conn: c, user: c.caller.Name(), request: r, oneHash: true}
+	t.respond = func(result transact.Result) {
+		if result.Response.GetError() == nil && !c.server.hasCollections.Load() {
+			c.server.hasCollections.Store(true)
+		}
+		respond(result.Response)
+	}
+	if t.writesQueuedKeys() {
+		t.runAsJob()
+		return
+	}
+	t.tryLocks()
+}
+
+// tryLocks gives the request to the stores, until a lock aborts it.
 func (t *contender) tryLocks() {
 	o := t.options
 	o.MaxAborts = 1
-	t.conn.server.config.Store.StartTxn(t.conn.ctx, t.request, o, func(result transact.Result) {
-		if optimistic.LockedOut(result) && !t.lastTry {
+	t.send(o, func(result transact.Result) {
+		if (optimistic.LockedOut(result) || result.Response.GetError().GetResultNotKept()) && !t.lastTry {
 			t.runAsJob()
 			return
 		}
@@ -62,7 +83,16 @@ func (t *contender) tryLocks() {
 	})
 }
 
-// writesQueuedKeys is false for a write of one hash, which takes no locks.
+func (t *contender) send(o transact.Options, respond func(transact.Result)) {
+	store, ctx := t.conn.server.config.Store, t.conn.ctx
+	if t.oneHash {
+		store.Start(ctx, t.request, func(r *kvpb.Response) { respond(transact.Result{Response: r}) })
+		return
+	}
+	store.StartTxn(ctx, t.request, o, respond)
+}
+
+// writesQueuedKeys is false for strings of one hash, which take no locks.
 func (t *contender) writesQueuedKeys() bool {
 	runner, txn := t.conn.server.runner, t.request.GetTxn()
 	if runner.Jobs() == 0 && !runner.Starving() || txn != nil && !write.TxnWrites(txn) {
@@ -70,7 +100,7 @@ func (t *contender) writesQueuedKeys() bool {
 	}
 	keys, _ := t.keys()
 	_, oneHash := optimistic.HashOf(keys)
-	return !oneHash && runner.Queued(t.user, keys)
+	return (t.oneHash || !oneHash) && runner.Queued(t.user, keys)
 }
 
 // keys returns all keys, and those that are not just overwritten.
@@ -80,6 +110,9 @@ func (t *contender) keys() (all, read [][]byte) {
 		if !overwritten {
 			read = append(read, key)
 		}
+	}
+	if op := t.request.GetGeneric(); op != nil {
+		add(op.Key, false)
 	}
 	for _, w := range t.request.GetBatchWrite().GetWrites() {
 		add(write.Of(w).Key, false)
@@ -108,7 +141,7 @@ func (t *contender) runAsJob() {
 	runs := 0
 	var response *kvpb.Response
 	c.server.runner.Submit(&optimistic.Job{
-		Context: c.ctx, User: t.user, Keys: keys, Overwrites: len(read) == 0, Abandoned: c.hungUp,
+		Context: c.ctx, User: t.user, Keys: keys, Overwrites: len(read) == 0, Guest: t.oneHash, Abandoned: c.hungUp,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxContenderRuns && len(read) > 0 {
@@ -140,7 +173,7 @@ func (t *contender) fail(err error) {
 	case d == nil:
 		t.respond(transact.Result{Response: refused(kvpb.Reason_REASON_FAULT, err.Error())})
 	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD, d.Reason == kvpb.Reason_REASON_TOO_LARGE:
-		go t.conn.server.config.Store.StartTxn(t.conn.ctx, t.request, t.options, t.respond)
+		go t.send(t.options, t.respond)
 	case d.Reason == kvpb.Reason_REASON_BUSY && d.Kind == kvpb.Kind_KIND_REFUSED:
 		t.lastTry = !errors.Is(err, errDefeated) || time.Since(t.queuedAt) > t.conn.server.config.RetryTime
 		go t.tryLocks()

@@ -26,6 +26,7 @@ import (
 //
 //	KEY    the longest key, which holds the longest value
 //	VALUE  the longest value
+//	PART   a quarter of that
 //	REST   one argument that fills the command
 //	...    what follows is repeated until the command is full, with a counter for #
 var largestForms = map[string]string{
@@ -84,9 +85,31 @@ func TestEveryCommandIsChargedForItsLargestForm(t *testing.T) {
 			})
 		}
 	}
+	missing = slices.DeleteFunc(missing, func(name string) bool { return strings.HasSuffix(name, "|help") })
+	for _, row := range resp.RowsWithKeys() {
+		if i := slices.Index(missing, row.Name); i >= 0 {
+			missing = slices.Delete(missing, i, i+1)
+			t.Run(row.Name, func(t *testing.T) { checkDerivedForm(t, row) })
+		}
+	}
 	if len(missing) > 0 {
 		t.Errorf("add %v to largestForms", missing)
 	}
+}
+
+// checkDerivedForm serves the commands with keys that largestForms does not name. One with any number
+// of arguments gets more than an op may hold, and any other the longest value as its last.
+func checkDerivedForm(t *testing.T, row resp.Row) {
+	args := slices.Clone(row.Args)
+	if row.Variadic {
+		args = append(args, slices.Repeat([]string{"PART"}, 8)...)
+	} else if len(args) > 1 {
+		args[len(args)-1] = "VALUE"
+	}
+	words := strings.Split(row.Name, "|")
+	count, arguments := expand(strings.Join(args, " "))
+	_, head, _ := strings.Cut(redistest.Encode(words...), "\r\n")
+	measureCharges(t, "*"+strconv.Itoa(len(words)+count)+"\r\n"+head, arguments)
 }
 
 // The largest forms of these are refused before they are planned.
@@ -128,6 +151,8 @@ func expand(form string) (count int, encoded string) {
 			word = "{t}" + strings.Repeat("k", command.MaxKey-3)
 		case "VALUE":
 			word = strings.Repeat("v", command.MaxValue)
+		case "PART":
+			word = strings.Repeat("p", command.MaxValue/4)
 		case "REST":
 			word = strings.Repeat("r", room)
 		case "SHA":
@@ -149,8 +174,17 @@ func expand(form string) (count int, encoded string) {
 	return count, out.String()
 }
 
-// checkCharges sends commands to a server with the budgets of the smallest router.
 func checkCharges(t *testing.T, head, rest string) {
+	reply := measureCharges(t, head, rest)
+	for _, illegal := range []string{"wrong number", "unknown", "syntax error", "the command has more", "NOSCRIPT"} {
+		if strings.HasPrefix(reply, "-") && strings.Contains(reply, illegal) {
+			t.Errorf("the form is not legal: %q", reply)
+		}
+	}
+}
+
+// measureCharges sends commands to a server with the budgets of the smallest router.
+func measureCharges(t *testing.T, head, rest string) (reply string) {
 	const maxHeld = 32 << 20
 	store := &probedStore{fakeStore: newFakeStore()}
 	s, err := resp.New(resp.Config{Store: store, MaxHeldBytes: maxHeld, AllowFlush: true})
@@ -170,12 +204,8 @@ func checkCharges(t *testing.T, head, rest string) {
 	<-c.closed
 	runtime.KeepAlive(rest)
 	c.probe.Check(t, 1<<20)
-	for _, illegal := range []string{"wrong number", "unknown", "syntax error", "the command has more", "NOSCRIPT"} {
-		if strings.HasPrefix(c.reply, "-") && strings.Contains(c.reply, illegal) {
-			t.Errorf("the form is not legal: %q", c.reply)
-		}
-	}
 	waittest.Until(t, "nothing is charged", func() bool { return s.Charged() == 0 })
+	return c.reply
 }
 
 // probedConn keeps only the beginning of the replies.
@@ -215,13 +245,13 @@ func (s *probedStore) Start(_ context.Context, r *kvpb.Request, respond func(*kv
 func (s *probedStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
 	s.probe.Sample("while asking a store")
 	switch w, get := write.Of(r), r.GetGet(); {
-	case get != nil:
+	case get != nil && get.Op == nil:
 		got := &kvpb.GetResponse{Found: len(get.Key) == command.MaxKey}
 		if got.Found && !get.OmitValue {
 			got.Value = bytes.Repeat([]byte("v"), command.MaxValue)
 		}
 		respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: got}})
-	case w.Op != 0:
+	case w.Op != 0 && w.Op != command.Collection:
 		result := write.Result{Op: w.Op, Applied: true}
 		if w.ReturnPrevious {
 			result.Previous = &kvpb.Record{Value: make([]byte, command.MaxValue)}

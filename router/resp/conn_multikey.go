@@ -105,7 +105,9 @@ func (s *summary) add(responses []*kvpb.Response) {
 	s.keys += len(responses)
 	for _, a := range responses {
 		got := a.GetGet()
-		if d := a.GetError(); d != nil {
+		if d := a.GetError(); d.GetWrongType() {
+			got = &kvpb.GetResponse{} // MGET of a collection
+		} else if d != nil {
 			s.addFailure(d)
 		} else if got.GetFound() || write.ResultOf(a).Existed {
 			s.existed++

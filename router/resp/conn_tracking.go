@@ -116,7 +116,7 @@ func (t *tracker) recordWrite(req *keyRequest, response *kvpb.Response) {
 	case failure != nil, req.wholeTag && !response.GetTxn().GetSucceeded(): // IFNE writes in its else branch
 		t.wrote(req.key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
-	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange):
+	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
 		// If these change nothing, they return the version of another client's write.
 	default:
 		t.wrote(req.key, result.Version)

@@ -9,12 +9,15 @@
 //	server.go    listener, connection list, memory budgets     the Server
 //	conn*.go     parsing, rights, pipelines, replies           the connection's goroutine
 //	cmd_*.go     rows and plans, one group of commands each
+//	collection*  plans and replies of ops; composed commands
 //	feed.go      the changes of keys, for tracking and events  the follower
 //	events*.go   keyspace events, and their setting            the Server
 //	script_*.go  EVAL, the script cache, optimistic jobs       a job: see job
 //
 // To add a command, add a row and a plan to the file of its group, a row to docs/reference/redis.md,
-// and its largest form to conn_memory_commands_test.go. A new group is listed in newTable.
+// and, unless it has keys, its largest form to conn_memory_commands_test.go. A new group is listed
+// in newTable. A command on one collection plans an op (planner.op), and one on several keys is a
+// function over ops (planner.compose).
 //
 //	to change                                   edit
 //	a setting, timeouts of clients; a metric    server.go (Config); metrics.go
@@ -30,11 +33,12 @@
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
 //	how MGET, MSET and DEL are atomic           conn_multikey_atomic.go
-//	when they and EXEC run as jobs              conn_contention.go
+//	when they, EXEC and ops run as jobs         conn_contention.go
 //	MGET, MSET and DEL per key, in parts        conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
+//	what a script may do on trial               script_scout.go
 //	a script's retries; for how long            package optimistic; server.go (RetryTime)
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
 //	Lua itself, a script's time limit           package script

@@ -5,10 +5,12 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // The texts that Redis uses. Clients compare them.
 const (
+	errWrongType    = collection.WrongTypeText
 	errSyntax       = "ERR syntax error"
 	errNotInteger   = "ERR value is not an integer or out of range"
 	errNotFloat     = "ERR value is not a valid float"
@@ -45,6 +47,9 @@ func errExpireTime(name string) string {
 
 // textOf is a failure in the words of the Redis protocol.
 func textOf(d *kvpb.ErrorDetail) string {
+	if d.WrongType {
+		return errWrongType
+	}
 	text := kvpb.RowOf(d.Reason).Redis
 	if strings.Contains(text, " ") {
 		return text // Redis has a text of its own for it

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 const (
@@ -34,6 +35,8 @@ func eventsOf(c *kvpb.Change) [2]keyEvent {
 	switch {
 	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
 		return [2]keyEvent{eventExpired}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION:
+		return eventsOfOp(c)
 	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE:
 		return [2]keyEvent{eventDel}
 	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE && c.ExpiryMs == 0:
@@ -46,6 +49,37 @@ func eventsOf(c *kvpb.Change) [2]keyEvent {
 		return [2]keyEvent{written, eventExpire}
 	}
 	return [2]keyEvent{written}
+}
+
+// eventsOfOp adds del if the op has removed the last element.
+func eventsOfOp(c *kvpb.Change) (events [2]keyEvent) {
+	if c.Event != "" {
+		events[0] = keyEvent{c.Event, classOfOp(c)}
+	}
+	if c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE {
+		events[1] = eventDel
+	}
+	return events
+}
+
+func classOfOp(c *kvpb.Change) eventClasses {
+	if c.Event == collection.LoadOp(nil).Code.Event() {
+		return classGeneric
+	}
+	switch c.Type {
+	case kvpb.ValueType_VALUE_TYPE_HASH:
+		return classHash
+	case kvpb.ValueType_VALUE_TYPE_SET:
+		return classSet
+	case kvpb.ValueType_VALUE_TYPE_ZSET:
+		return classSortedSet
+	case kvpb.ValueType_VALUE_TYPE_LIST:
+		return classList
+	case kvpb.ValueType_VALUE_TYPE_STREAM:
+		return classStream
+	default: // a type of a later release
+		return classGeneric
+	}
 }
 
 func writeEventName(cause kvpb.ChangeCause) string {

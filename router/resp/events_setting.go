@@ -16,12 +16,17 @@ type eventClasses uint16
 const classLetters = "g$lshzxetdnKEm"
 
 const (
-	classGeneric  eventClasses = 1 << 0
-	classString   eventClasses = 1 << 1
-	classExpired  eventClasses = 1 << 6
-	classNew      eventClasses = 1 << 10
-	classKeyspace eventClasses = 1 << 11
-	classKeyevent eventClasses = 1 << 12
+	classGeneric   eventClasses = 1 << 0
+	classString    eventClasses = 1 << 1
+	classList      eventClasses = 1 << 2
+	classSet       eventClasses = 1 << 3
+	classHash      eventClasses = 1 << 4
+	classSortedSet eventClasses = 1 << 5
+	classStream    eventClasses = 1 << 8
+	classExpired   eventClasses = 1 << 6
+	classNew       eventClasses = 1 << 10
+	classKeyspace  eventClasses = 1 << 11
+	classKeyevent  eventClasses = 1 << 12
 	// classesOfA are those for which the letter A stands.
 	classesOfA eventClasses = 1<<10 - 1
 )
@@ -56,7 +61,8 @@ func (c eventClasses) String() string {
 
 // enabled reports whether any event is sent.
 func (c eventClasses) enabled() bool {
-	return c&(classKeyspace|classKeyevent) != 0 && c&(classGeneric|classString|classExpired) != 0
+	const sent = classGeneric | classString | classList | classSet | classHash | classSortedSet | classExpired | classStream
+	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
 }
 
 // eventSetting is this router's copy of notify-keyspace-events.

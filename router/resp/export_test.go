@@ -1,6 +1,10 @@
 package resp
 
-import "github.com/miruvor/miruvor/router/tracking"
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/router/tracking"
+)
 
 // Counting is how many wait for a walk over all keys that has not begun.
 func (s *Server) Counting() int {
@@ -53,3 +57,51 @@ func CommandNames() (names []string) {
 
 // Tracked describes the tracking table.
 func (s *Server) Tracked() tracking.Stats { return s.tracking.Stats() }
+
+// Row is what tests over the table know of a command that rowsOf may have made.
+type Row struct {
+	Name   string
+	Writes bool
+	// Args is the shortest form after the name, with KEY for each key and 1 for the other arguments.
+	Args     []string
+	Variadic bool
+}
+
+// RowsWithKeys lists the commands that have a plan and keys.
+func RowsWithKeys() (rows []Row) {
+	t := newTable()
+	for _, name := range t.names {
+		for _, cmd := range append([]command{*t.byName[name]}, t.byName[name].subs...) {
+			if cmd.plan != nil && cmd.keys != noKeys && cmd.group != "pubsub" {
+				rows = append(rows, Row{cmd.name, cmd.hasFlag("write"), shortestForm(&cmd), cmd.arity < 0})
+			}
+		}
+	}
+	return rows
+}
+
+func shortestForm(cmd *command) (form []string) {
+	args := make([][]byte, max(cmd.arity, -cmd.arity))
+	for i := range args {
+		args[i] = []byte("1")
+	}
+	if cmd.keys.afterStreams {
+		args[len(args)-3] = []byte("streams")
+		if len(args) > 4 {
+			args[1] = []byte("group")
+		}
+	}
+	for _, key := range cmd.keysOf(args) {
+		key[0] = 0
+	}
+	for _, arg := range args[1+strings.Count(cmd.name, "|"):] {
+		form = append(form, strings.ReplaceAll(string(arg), "\x00", "KEY"))
+	}
+	return form
+}
+
+// Conflicts counts the attempts of jobs that had to be repeated.
+func (s *Server) Conflicts() int64 { return s.runner.Conflicts.Load() }
+
+// Scouts counts the scouting passes that found something to read.
+func (s *Server) Scouts() int64 { return s.runner.Scouts.Load() }

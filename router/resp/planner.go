@@ -3,7 +3,6 @@ package resp
 import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/optimistic"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -19,7 +18,7 @@ type planner struct {
 	requests []keyRequest
 	// refusal is set if a write is invalid.
 	refusal string
-	// needsJob is set if the requests are too large for a store, although the command usually needs no job.
+	// needsJob is set if the requests are derived, or too large for a store.
 	needsJob bool
 }
 
@@ -38,18 +37,18 @@ type keyRequest struct {
 	request       *kvpb.Request
 	key           []byte
 	write         bool
-	level         level.Level    // that the write needs
-	bytes         int            // of a write
-	hasPrevious   bool           // the response to the write may hold the previous record
+	ops           bool           // it is an op on a collection, or holds one
+	level         level.Level    // that the write or op needs
+	bytes         int            // of a write or op
+	hasPrevious   bool           // the response to the write may hold the previous record, or elements
 	showsPrevious bool           // the reply includes that record
 	wholeTag      bool           // a transaction or job, which is ordered by tags; see tagOrder
 	anyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
 	group         *keyGroup      // if set, it takes effect together with the other requests of its command
 	job           *job           // instead of a request
 	known         *kvpb.Response // the response, if no store is needed to know it
-	// derive runs in a job in place of request, which then serves only to check rights. It gets the
-	// responses to the command's earlier requests.
-	derive func(tx *optimistic.Tx, earlier []*kvpb.Response) (*kvpb.Response, error)
+	// derive runs in a job in place of request, which then serves only to check rights.
+	derive func(*job) (*kvpb.Response, error)
 }
 
 // fails is the plan of a command without requests.
@@ -92,10 +91,8 @@ func (p *planner) write(w *write.Write) {
 	case invalidKey(w.Key) && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		req.known = (&write.Result{Op: w.Op}).Response()
 	case p.refusal != "":
-	case len(w.Key) == 0:
-		p.refusal = errEmptyKey
-	case len(w.Key) > maxKeyBytes:
-		p.refusal = errKeyTooLong
+	case invalidKey(w.Key):
+		p.refusal = errInvalidKey(w.Key)
 	case len(w.Value) > maxValueBytes:
 		p.refusal = errValueTooBig
 	}

@@ -23,7 +23,8 @@ func evalCommands() []command {
 	for i := range rows {
 		row := &rows[i]
 		row.arity = -3
-		row.keys = countedKeys
+		row.keys = numKeysAt(2)
+		row.runsScript = true
 		row.flags += "noscript stale skip_monitor no_mandatory_keys movablekeys"
 		row.group = "scripting"
 		row.categories = "scripting"
@@ -123,8 +124,12 @@ func (s *scriptCall) run(j *job) (err error) {
 	w := memoryWriter()
 	s.afterCommit = nil
 	j.script = s.script
+	allowed := s.allowed
+	if j.scouting {
+		allowed = nil
+	}
 	s.output, err = server.engine.Run(ctx, s.script.Script, script.Request{
-		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: s.allowed,
+		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.scouting,
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w.buf, w.proto = w.buf[:0], proto
 			err := s.call(j, w, args)
@@ -137,7 +142,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.buffered = 0
 	s.used = nil
 	s.killed = errors.Is(err, script.ErrKilled)
-	if err == nil {
+	if err == nil && !j.scouting {
 		s.script.noteRun(j)
 		err = j.hold(len(s.output))
 	}
@@ -150,9 +155,14 @@ func (s *scriptCall) run(j *job) (err error) {
 // call is redis.call. The script sees what it writes to w; an error ends the job.
 func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
 	cmd, errText := s.find(args)
+	if errText == "" && !j.scouting {
+		errText = s.permit(cmd, args)
+	}
 	switch in := (invocation{cmd, args}); {
 	case errText != "":
 		w.fail(errText)
+	case j.scouting && cmd.plan == nil:
+		return s.scoutCall(w, cmd, args)
 	case cmd.preview != nil:
 		cmd.preview(s.conn, w, args)
 		s.afterCommit = append(s.afterCommit, in)
@@ -162,7 +172,7 @@ func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
 		cmd.local(s.conn, w, args)
 	default:
 		step := planRequests(in)
-		if errText := s.conn.permitRequests(cmd.name, step.requests); errText != "" {
+		if errText := j.permit(cmd.name, step.requests...); errText != "" {
 			w.fail(errText)
 			return nil
 		}
@@ -216,10 +226,15 @@ func (s *scriptCall) find(args [][]byte) (cmd *command, errText string) {
 		return nil, "ERR This Redis command is not allowed from script"
 	case s.readOnly && (cmd.hasFlag("write") || cmd.preview != nil):
 		return nil, "ERR Write commands are not allowed from read-only scripts."
-	case cmd.plan != nil:
-		return cmd, s.conn.permitCommand(cmd) // call checks the keys
 	}
-	return cmd, s.conn.permit(cmd, args)
+	return cmd, ""
+}
+
+func (s *scriptCall) permit(cmd *command, args [][]byte) string {
+	if cmd.plan != nil {
+		return s.conn.permitCommand(cmd) // call checks the keys
+	}
+	return s.conn.permit(cmd, args)
 }
 
 // errUnknownInScript adds the name to the text of Redis, because users of a library do not see its scripts.

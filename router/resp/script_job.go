@@ -18,7 +18,7 @@ const (
 
 var errJobReplyTooLarge = script.Error(fmt.Sprintf("ERR the replies have more than %d bytes; nothing was written: ask for less", maxJobReplyBytes))
 
-// job is an EVAL, EXEC, RENAME or COPY that runs as an optimistic transaction (T8).
+// job is an EVAL, an EXEC or a composed command that runs as an optimistic transaction (T8).
 //
 // What these commands write depends on what they read, so they cannot be planned as requests. The
 // runner of package optimistic calls body with a transaction that records reads and buffers writes.
@@ -42,14 +42,15 @@ type job struct {
 	untried    *compiledScript // a script of the job that has never run here
 
 	// Of the current run.
-	ctx    context.Context
-	tx     *optimistic.Tx
-	script *compiledScript // that runs, or ran last
-	held   int             // bytes of its replies
-	moved  int             // bytes that it read and wrote, for quotas
-	unpaid int             // requests beyond those charged at admission, for quotas
-	found  map[string]bool // see Tx.Found; nil unless a missing key is watched
-	err    error
+	scouting bool // see script_scout.go
+	ctx      context.Context
+	tx       *optimistic.Tx
+	script   *compiledScript // that runs, or ran last
+	held     int             // bytes of its replies
+	moved    int             // bytes that it read and wrote, for quotas
+	unpaid   int             // requests beyond those charged at admission, for quotas
+	found    map[string]bool // see Tx.Found; nil unless a missing key is watched
+	err      error
 }
 
 // planJob plans a job. Its body may run several times; committed runs once, after the commit.
@@ -95,7 +96,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 	s := &j.submission
 	s.Context, s.User, s.Keys = j.conn.ctx, j.user, j.keys
 	s.Abandoned = j.conn.hungUp
-	s.Run = j.run
+	s.Run, s.Scout = j.run, j.scout
 	s.Done = func(err error) {
 		j.ctx = nil
 		j.tx = nil
@@ -138,27 +139,36 @@ func (j *job) execute(s *step) (size int, err error) {
 		switch {
 		case response != nil:
 		case req.derive != nil:
-			response, err = req.derive(j.tx, s.responses)
+			response, err = req.derive(j)
 		default:
-			response, err = j.tx.Do(req.request)
+			response, err = j.do(&req)
 		}
 		if err != nil {
 			return 0, err
-		}
-		if req.known == nil {
-			j.conn.sampleInJob(&req, response)
 		}
 		size += response.SizeVT()
 		if size > maxJobReplyBytes {
 			return 0, errJobReplyTooLarge
 		}
 		s.responses = append(s.responses, response)
-		if req.write {
-			j.moved += req.request.SizeVT()
-		}
 	}
 	j.moved += size
 	return size, nil
+}
+
+// do runs one request whose rights have been checked.
+func (j *job) do(req *keyRequest) (*kvpb.Response, error) {
+	response, err := j.tx.Do(req.request)
+	if err != nil {
+		return nil, err
+	}
+	if !j.scouting {
+		j.conn.sampleInJob(req, response)
+	}
+	if req.write {
+		j.moved += req.request.SizeVT()
+	}
+	return response, nil
 }
 
 // prefetch reads the keys of a command that has several in one step. MSET needs none of them.
@@ -187,9 +197,11 @@ func (j *job) hold(n int) error {
 	return nil
 }
 
-func (j *job) release() {
-	j.conn.server.budget.Release(jobCost(j.held))
-	j.held = 0
+func (j *job) release() { j.releaseTo(0) }
+
+func (j *job) releaseTo(held int) {
+	j.conn.server.budget.Release(jobCost(j.held) - jobCost(held))
+	j.held = held
 }
 
 func jobCost(bytes int) int { return max(0, bytes-freeJobBytes) }

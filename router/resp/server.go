@@ -151,6 +151,8 @@ type Server struct {
 	follower   follower
 	started    time.Time
 
+	hasCollections atomic.Bool // a store has run an op
+
 	stopping  atomic.Bool
 	clients   sync.WaitGroup
 	rejecting chan struct{} // semaphore for connections being rejected

@@ -44,7 +44,7 @@ type command struct {
 	solo      bool // a plan that shares its batch with no other command
 	ends      bool // the connection closes after the reply
 
-	needsJob        bool // a plan with derived requests
+	runsScript      bool // its keys are only declared: the script decides which it uses
 	immediate       bool // runs between MULTI and EXEC too
 	notInMulti      bool // cannot be queued
 	runsQueue       bool // plans all queued commands
@@ -66,18 +66,6 @@ type command struct {
 	permitChannels func(c *conn, operands [][]byte) string
 }
 
-// keySpec says which arguments are keys.
-type keySpec struct{ first, last, step int }
-
-var (
-	noKeys   = keySpec{}
-	oneKey   = keySpec{1, 1, 1}
-	allKeys  = keySpec{1, -1, 1}
-	keyPairs = keySpec{1, -1, 2}
-	// countedKeys follow their number, as in EVAL.
-	countedKeys = keySpec{first: 3}
-)
-
 // table finds commands by name. It is immutable.
 type table struct {
 	byName map[string]*command
@@ -90,6 +78,7 @@ func newTable() table {
 		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(), renameCommands(),
 		keyspaceCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 		conditionalCommands(), evalCommands(), channelCommands(),
+		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), streamCommands(), sortCommands(), hyperLogLogCommands(),
 		{scriptCommand(), functionCommand(), slowLogCommand()},
 	} {
 		for i := range group {
@@ -186,38 +175,4 @@ func shown(arg []byte, most int) string {
 	s := string(arg[:min(len(arg), most)])
 	s, _, _ = strings.Cut(s, "\x00")
 	return s
-}
-
-// countKeys counts the keys that become requests. Those of a script do not.
-func (c *command) countKeys(args [][]byte) int {
-	switch {
-	case c.keys.step == 0, c.group == "pubsub":
-		return 0
-	case c.keys.last < 0:
-		return (len(args)+c.keys.last-c.keys.first)/c.keys.step + 1
-	}
-	return (c.keys.last-c.keys.first)/c.keys.step + 1
-}
-
-// keysOf returns the arguments that are keys.
-func (c *command) keysOf(args [][]byte) [][]byte {
-	if c.keys == noKeys || c.group == "pubsub" {
-		return nil
-	}
-	if c.keys == countedKeys {
-		keys, _ := parseCountedKeys(args)
-		return keys
-	}
-	last := c.keys.last
-	if last < 0 {
-		last += len(args)
-	}
-	if c.keys.step == 1 {
-		return slices.Clip(args[c.keys.first : last+1])
-	}
-	var keys [][]byte
-	for i := c.keys.first; i <= last; i += c.keys.step {
-		keys = append(keys, args[i])
-	}
-	return keys
 }

@@ -30,6 +30,15 @@ func TestDocsMatchTheCommandTable(t *testing.T) {
 			t.Errorf("%s is %s, but not how or why", name, state)
 		}
 	}
+	for _, paragraph := range regexp.MustCompile(`(?m)^Same: (.+\n)+`).FindAllString(string(text), -1) {
+		for _, m := range regexp.MustCompile("`([A-Z_]+)`").FindAllStringSubmatch(paragraph, -1) {
+			name := strings.ToLower(m[1])
+			if said[name] != "" {
+				t.Errorf("%s stands there twice", name)
+			}
+			said[name] = "same"
+		}
+	}
 	served := newTable()
 	for name, state := range said {
 		switch _, ok := served.byName[name]; {

@@ -50,6 +50,8 @@ type Request struct {
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed answers redis.acl_check_cmd. Nil allows everything.
 	Allowed func(args [][]byte) (allowed, known bool)
+	// Quiet makes redis.log write nothing.
+	Quiet bool
 }
 
 // Engine runs scripts. It is safe for concurrent use.

@@ -1,0 +1,57 @@
+package redistest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+)
+
+// ThreeWays draws n commands, among them some that work on any key. It returns steps that run them
+// from an empty database three times: one by one, in transactions, and in scripts.
+func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string) (steps []Step) {
+	r := rand.New(rand.NewPCG(seed, 3))
+	var groups [][]Step
+	for drawn := 0; drawn < n; {
+		group := make([]Step, 1+r.IntN(6))
+		for i := range group {
+			group[i] = onAnyKey(r, keys)
+			if r.IntN(10) > 0 {
+				group[i] = Step{Args: draw(r)}
+			}
+		}
+		groups = append(groups, group)
+		drawn += len(group)
+	}
+	for _, way := range []func([]Step) []Step{oneByOne, inTransaction, inScript} {
+		steps = append(steps, words("flushall"))
+		for _, group := range groups {
+			steps = append(steps, way(group)...)
+		}
+	}
+	return steps
+}
+
+func onAnyKey(r *rand.Rand, keys []string) Step {
+	form := one(r, []string{
+		"del K", "del K", "unlink K L", "type K", "type K", "exists K L", "expire K 1000", "persist K", "ttl K", "expire K -1",
+		"rename K L", "renamenx K L", "copy K L", "copy K L replace", "get K", "mget K L", "strlen K", "setnx K 1", "set K 1 xx keepttl",
+	})
+	return words(strings.NewReplacer("K", one(r, keys), "L", one(r, keys)).Replace(form))
+}
+
+func oneByOne(group []Step) []Step { return group }
+
+func inTransaction(group []Step) []Step {
+	steps := append([]Step{words("multi")}, group...)
+	return append(steps, Step{Args: []string{"exec"}, Inner: group})
+}
+
+// inScript declares a key that no command uses.
+func inScript(group []Step) []Step {
+	s := Step{Args: []string{"eval", runAll, "1", fmt.Sprint("declared", len(group))}, Inner: group}
+	for _, inner := range group {
+		s.Args = append(append(s.Args, strconv.Itoa(len(inner.Args))), inner.Args...)
+	}
+	return []Step{s}
+}

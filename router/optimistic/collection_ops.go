@@ -1,0 +1,93 @@
+package optimistic
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// A commit sends the ops that changed a collection, not its nodes (C15). The shard finds the version
+// that the round has read, runs the same code, and so gets the same replies. A checksum of each
+// confirms that.
+
+// opOverhead is what an op takes in memory beside its data, including its part of the commit.
+const opOverhead = 256
+
+// sentOp is an op as the commit sends it.
+type sentOp struct {
+	encoded  []byte
+	checksum uint64
+}
+
+// afterOp returns an entry after an op has changed it.
+func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
+	op, err := collection.ParseOp(c.Op.Encoded)
+	if err != nil {
+		return e, err
+	}
+	if op.Time == 0 {
+		op.Time = s.Now() // the time at the commit would give other stream IDs
+	}
+	sent := sentOp{collection.AppendOp(make([]byte, 0, op.Size()), &op), c.Op.Reply.Checksum()}
+	e.ops = append(e.ops, sent) // an older entry that shares the array is shorter
+	e.opBytes += len(e.key) + len(sent.encoded)
+	e.exists = !c.Deleted
+	e.typ = c.Record.Type
+	e.value = c.Record.Value
+	if c.Deleted || c.Op.Created {
+		e.expiryMs, e.newExpiry = 0, nil
+	}
+	s.tx.nodes.apply(e.key, &c.Op.Changes, s.tx.savepoint.nodes)
+	return e, nil
+}
+
+// appendOps appends the writes of an entry with ops. The expiry goes last, or a time that passes
+// before the commit would delete the key under the later ops.
+func (e entry) appendOps(writes []*kvpb.TxnOp) []*kvpb.TxnOp {
+	if e.newValue {
+		remove := write.Write{Op: command.Delete, Key: e.key}
+		writes = append(writes, write.ToTxn(remove.Request()))
+	}
+	for _, op := range e.ops {
+		writes = append(writes, write.ToTxn(write.OpWrite(e.key, op.encoded, op.checksum)))
+	}
+	if e.exists && e.newExpiry != nil {
+		expire := write.Write{Op: command.Expire, Key: e.key, Expiry: e.newExpiry}
+		writes = append(writes, write.ToTxn(expire.Request()))
+	}
+	return writes
+}
+
+// opsRefused is the refusal of a commit with ops, which any one of its jobs may have caused.
+type opsRefused struct{ cause error }
+
+func (e opsRefused) Error() string { return e.cause.Error() }
+
+func (e opsRefused) Unwrap() error { return e.cause }
+
+var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
+	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
+
+// refusesOps reports whether smaller commits may succeed where one with ops has failed.
+func refusesOps(d *kvpb.ErrorDetail) bool {
+	switch d.GetReason() {
+	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD, kvpb.Reason_REASON_INVALID_ARGUMENT:
+		return d.Kind == kvpb.Kind_KIND_REFUSED
+	}
+	return false
+}
+
+// separateJobs lets the jobs of a commit whose ops were refused run again one by one, in their order.
+func (r *round) separateJobs(err error) (separated bool) {
+	if _, refused := errors.AsType[opsRefused](err); !refused || len(r.jobs) < 2 {
+		return false
+	}
+	for _, j := range r.jobs {
+		j.alone = true
+	}
+	return true
+}

@@ -1,0 +1,3 @@
+package resp
+
+func listCommands() []command { return nil }

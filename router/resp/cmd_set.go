@@ -1,0 +1,3 @@
+package resp
+
+func setCommands() []command { return nil }

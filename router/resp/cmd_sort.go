@@ -1,0 +1,3 @@
+package resp
+
+func sortCommands() []command { return nil }

@@ -1,0 +1,3 @@
+package resp
+
+func sortedSetCommands() []command { return nil }

@@ -1,0 +1,119 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// replyOp writes the reply of an op or a composed command, without decoding it first.
+func replyOp(w *writer, responses []*kvpb.Response) {
+	r, d := write.ReplyOf(responses[0])
+	if d != nil {
+		w.fail(textOf(d))
+		return
+	}
+	w.nextValue(r)
+}
+
+// onOp returns a reply that writes the error of an op or a composed command, and otherwise calls then.
+func onOp(then func(w *writer, v collection.Value)) reply {
+	return func(w *writer, responses []*kvpb.Response) {
+		r, d := write.ReplyOf(responses[0])
+		if d != nil {
+			w.fail(textOf(d))
+			return
+		}
+		v := r.Decode()
+		if v.Kind == collection.KindError {
+			w.fail(string(v.Bytes))
+			return
+		}
+		then(w, v)
+	}
+}
+
+// opValue writes a decoded value.
+func (w *writer) opValue(v collection.Value) { w.nextValue(encodeValue(v)) }
+
+func encodeValue(v collection.Value) collection.Reply {
+	var b collection.Builder
+	b.Value(v)
+	return b.Reply()
+}
+
+// nextValue writes the first value of r with all its items, and returns the rest.
+func (w *writer) nextValue(r collection.Reply) collection.Reply {
+	v, rest := r.Next()
+	switch v.Kind {
+	case collection.KindNull:
+		w.null()
+	case collection.KindNullArray:
+		w.nullArray()
+	case collection.KindInt:
+		w.int(v.Int)
+	case collection.KindDouble:
+		w.double(v.Float)
+	case collection.KindBulk:
+		w.bulk(v.Bytes)
+	case collection.KindStatus:
+		w.simple(string(v.Bytes))
+	case collection.KindError:
+		w.fail(string(v.Bytes))
+	default:
+		return w.aggregate(v, rest)
+	}
+	return rest
+}
+
+func (w *writer) aggregate(v collection.Value, items collection.Reply) collection.Reply {
+	inPairs := v.Kind == collection.KindPairs && w.proto >= 3
+	switch {
+	case inPairs:
+		w.array(v.Len / 2)
+	case v.Kind == collection.KindMap:
+		w.dict(v.Len / 2)
+	case v.Kind == collection.KindSet:
+		w.set(v.Len)
+	default:
+		w.array(v.Len)
+	}
+	for i := range v.Len {
+		if inPairs && i%2 == 0 {
+			w.array(2)
+		}
+		items = w.nextValue(items)
+	}
+	return items
+}
+
+func (w *writer) double(f float64) {
+	var space [32]byte
+	text := collection.AppendScore(space[:0], f)
+	if w.proto < 3 {
+		w.bulk(text)
+		return
+	}
+	w.line(',', string(text))
+}
+
+// Values for composed commands.
+var (
+	nullValue      = collection.Value{Kind: collection.KindNull}
+	nullArrayValue = collection.Value{Kind: collection.KindNullArray}
+	okValue        = collection.Value{Kind: collection.KindStatus, Bytes: []byte("OK")}
+)
+
+func intValue(n int64) collection.Value { return collection.Value{Kind: collection.KindInt, Int: n} }
+
+func bulkValue(b []byte) collection.Value {
+	return collection.Value{Kind: collection.KindBulk, Bytes: b}
+}
+
+func doubleValue(f float64) collection.Value {
+	return collection.Value{Kind: collection.KindDouble, Float: f}
+}
+
+func listValue(kind collection.Kind, items ...collection.Value) collection.Value {
+	return collection.Value{Kind: kind, Len: len(items), Items: items}
+}

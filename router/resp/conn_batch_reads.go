@@ -1,0 +1,35 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Different reading ops on one key cannot share a response, and sent side by side the later one
+// might see the older state. So their slot carries them as one Txn, which reads one moment.
+
+// addRead adds a reading op to the slot of another.
+func (s *slot) addRead(req *keyRequest) ref {
+	if s.reads == nil {
+		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.request)}}
+		s.request = &kvpb.Request{Call: &kvpb.Request_Txn{Txn: s.reads}}
+	}
+	s.reads.ThenOps = append(s.reads.ThenOps, write.ToTxn(req.request))
+	s.bytes += req.bytes
+	return ref{s, len(s.reads.ThenOps) - 1}
+}
+
+// nthRead returns one op's part of the response. If the replies did not fit into one, each op runs
+// alone when its reply is due.
+func (b *batch) nthRead(s *slot, response *kvpb.Response, n int) *kvpb.Response {
+	switch d := response.GetError(); {
+	case d == nil:
+		return write.FromTxn(response.GetTxn().Answers[n])
+	case d.Reason != kvpb.Reason_REASON_TOO_LARGE:
+		return response
+	}
+	responses := make(chan *kvpb.Response, 1)
+	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: s.reads.ThenOps[n].GetGet()}}
+	b.store.Start(b.ctx, alone, func(r *kvpb.Response) { responses <- r })
+	return <-responses
+}

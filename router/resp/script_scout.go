@@ -1,0 +1,52 @@
+package resp
+
+import (
+	"context"
+	"errors"
+
+	"github.com/miruvor/miruvor/router/optimistic"
+)
+
+// A scouting run shows the runner which keys a job is going to read (C18). It sees a state that may
+// never have existed, so it must leave no trace: no log line, no audit record, no sample of the load,
+// and nothing that the router learns about a script. The next run drops its results like any others.
+
+var errStopScouting = errors.New("the command cannot run on trial")
+
+func (j *job) scout(ctx context.Context, tx *optimistic.Tx) error {
+	if j.conn.caller.Err() != nil {
+		return errStopScouting
+	}
+	j.scouting = true
+	defer func() { j.scouting = false }()
+	return j.run(ctx, tx)
+}
+
+// permit checks the rights for the requests of a command, and returns the error reply or "". On trial
+// it needs only the right to read, whose check is not audited.
+func (j *job) permit(name string, requests ...keyRequest) string {
+	if !j.scouting {
+		return j.conn.permitRequests(name, requests)
+	}
+	for i := range requests {
+		for _, key := range requests[i].appendKeys(nil) {
+			if !j.conn.caller.MayRead(key) {
+				return "NOPERM " + errStopScouting.Error()
+			}
+		}
+	}
+	return ""
+}
+
+// scoutCall is redis.call on trial, for a command without a plan.
+func (s *scriptCall) scoutCall(w *writer, cmd *command, args [][]byte) error {
+	switch {
+	case cmd.needs.admin:
+		return errStopScouting
+	case cmd.preview != nil:
+		w.int(0)
+	default:
+		cmd.local(s.conn, w, args)
+	}
+	return nil
+}
