@@ -55,9 +55,6 @@ func drawOp(t *rapid.T, typ Type) Op {
 func TestAnyOpKeepsTheInvariantsAndIgnoresTheShapeOfTheTree(t *testing.T) {
 	for typ := Hash; typ.IsCollection(); typ++ {
 		t.Run(typ.String(), rapid.MakeCheck(func(t *rapid.T) {
-			if layouts[typ].ops == nil {
-				return
-			}
 			deep, flat := newModelKey(t), newModelKey(t)
 			flat.limits = &treeLimits
 			t.Repeat(map[string]func(*rapid.T){"op": func(t *rapid.T) {

@@ -60,11 +60,12 @@ func (t *Tree) addLevel() {
 	old := t.root
 	old.stored = false
 	old.dirty = true
+	old.grewAt = inside
 	t.root = &node{inner: true, entries: []entry{{number: t.newNumber(), count: old.count(), child: old}}}
 	t.split(t.root, 0)
 }
 
-// split halves a child, which must be in memory, until no part is too large.
+// split divides a child, which must be in memory, until no part is too large.
 func (t *Tree) split(parent *node, i int) {
 	left := parent.entries[i].child
 	if !left.exceeds(t.limits.NodeBytes) {
@@ -74,6 +75,10 @@ func (t *Tree) split(parent *node, i int) {
 	right := &node{inner: left.inner, entries: slices.Clone(left.entries[middle:]), dirty: true}
 	left.entries = left.entries[:middle]
 	left.dirty = true
+	if left.grewAt != inside && left.grewAt == sideOf(i, len(parent.entries)) {
+		parent.grewAt = left.grewAt
+	}
+	left.grewAt = inside
 
 	separator := right.entries[0].key
 	if right.inner {
@@ -88,8 +93,26 @@ func (t *Tree) split(parent *node, i int) {
 	t.split(parent, i)
 }
 
-// middle returns the index at which the second half of the node's bytes begins.
+func sideOf(i, entries int) side {
+	switch i {
+	case entries - 1:
+		return back
+	case 0:
+		return front
+	}
+	return inside
+}
+
+// middle returns the index at which a node splits: that of half its bytes, unless it has grown at an
+// end. A queue goes on there, so the other part stays full.
 func (n *node) middle() int {
+	switch n.grewAt {
+	case front:
+		return minSplitEntries / 2
+	case back:
+		return len(n.entries) - minSplitEntries/2
+	case inside:
+	}
 	i := 0
 	for rest := n.size() / 2; rest > 0; i++ {
 		rest -= n.entries[i].size()

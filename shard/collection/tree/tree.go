@@ -68,7 +68,17 @@ type node struct {
 	value   []byte // of a large value, which has no entries
 	stored  bool   // it was read from Nodes
 	dirty   bool
+	grewAt  side // by its last insertion
 }
+
+// side is an end of a node, or neither.
+type side uint8
+
+const (
+	inside side = iota
+	front
+	back
+)
 
 // entry is an element of a leaf, or a child of an inner node.
 type entry struct {

@@ -295,6 +295,21 @@ func TestAQueueLeavesNoGarbageAndShrinksToItsRoot(t *testing.T) {
 	}
 }
 
+func TestAListThatGrowsAtAnEndFillsItsNodes(t *testing.T) {
+	const elements, perFullLeaf = 20_000, 1024 / (entryBytes + 8)
+	for name, rank := range map[string]func(*Tree) uint64{"front": func(*Tree) uint64 { return 0 }, "back": (*Tree).Len} {
+		d := newDisk(t, usual)
+		d.do(func(tree *Tree) {
+			for range elements {
+				tree.InsertAt(rank(tree), make([]byte, 8))
+			}
+		})
+		if most := elements / perFullLeaf * 11 / 10; len(d.nodes) > most {
+			t.Errorf("at the %s: %d nodes, want at most %d", name, len(d.nodes), most)
+		}
+	}
+}
+
 func walkAll(tree *Tree) {
 	for e := range tree.Ascend(0, tree.Len()) {
 		e.Value()

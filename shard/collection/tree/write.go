@@ -57,6 +57,7 @@ func (t *Tree) writeLeaf(n *node, at place, value []byte) (inserted bool) {
 	}
 	if !exists {
 		n.entries = slices.Insert(n.entries, i, entry{key: at.key})
+		n.grewAt = sideOf(i, len(n.entries))
 	}
 	e := &n.entries[i]
 	t.dropValue(e)
