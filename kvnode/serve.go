@@ -97,15 +97,29 @@ type requestBatch struct {
 	server   *shardsServer
 	answers  *callstream.Answers
 	received time.Time
+	ended    <-chan struct{} // closed with the stream
 }
 
-func (s *shardsServer) start(_ context.Context, calls []*kvpb.Request, answers *callstream.Answers) {
-	b := &requestBatch{server: s, answers: answers, received: time.Now()}
+// Gone implements store.Origin.
+func (b *requestBatch) Gone() bool {
+	select {
+	case <-b.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers *callstream.Answers) {
+	b := &requestBatch{server: s, answers: answers, received: time.Now(), ended: ctx.Done()}
 	requests := make([]store.Request, len(calls))
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
-		requests[i] = store.Request{Call: call, Respond: respond, Context: b}
 		batch[i] = &requests[i]
+		if call.GetWait() != nil { // it would keep the others in memory, with their values
+			batch[i] = &store.Request{}
+		}
+		*batch[i] = store.Request{Call: call, Respond: respond, Context: b}
 	}
 	s.node.store.Submit(batch...)
 }

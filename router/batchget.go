@@ -45,7 +45,7 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 	deadline := s.deadline(ctx)
 	for i, key := range r.Keys {
 		get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
-			Key: key, Stale: r.Stale, OmitValue: r.OmitValues,
+			Key: key, Stale: r.Stale, OmitValue: r.OmitValues, WithTypes: r.WithTypes,
 		}}}
 		s.dispatcher.Start(rest, get, deadline, func(response *kvpb.Response) { b.put(i, response) })
 	}

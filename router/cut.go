@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -34,13 +35,38 @@ type cuts struct {
 	// making is a semaphore of one: two cuts at once would make each other fail.
 	making            chan struct{}
 	succeeded, failed prometheus.Counter
+	renewals          *renewals
+}
+
+// renewals holds when dumps have last renewed the pins of each cut.
+type renewals struct {
+	mu sync.Mutex
+	at map[uint64]time.Time
+}
+
+// maxRenewedCuts is far above the pins that a shard keeps.
+const maxRenewedCuts = 64
+
+// begin reports whether a renewal of the cut is due, and notes it.
+func (r *renewals) begin(cut uint64, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.at, func(_ uint64, at time.Time) bool { return now.Sub(at) >= renewPinsEvery })
+	if _, recent := r.at[cut]; recent || len(r.at) == maxRenewedCuts {
+		return false
+	}
+	r.at[cut] = now
+	return true
 }
 
 func newCuts(registry prometheus.Registerer) cuts {
 	calls := promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_cuts_total", Help: "Cuts for backups that this router has made or given up.",
 	}, []string{"result"})
-	return cuts{making: make(chan struct{}, 1), succeeded: calls.WithLabelValues("ok"), failed: calls.WithLabelValues("failed")}
+	return cuts{
+		making: make(chan struct{}, 1), renewals: &renewals{at: map[uint64]time.Time{}},
+		succeeded: calls.WithLabelValues("ok"), failed: calls.WithLabelValues("failed"),
+	}
 }
 
 // CreateCut pins all shards at one moment. It pauses the writes of all users, so it needs admin on
@@ -207,6 +233,15 @@ func (s *server) renewPins(c *cut.Cut, done <-chan struct{}) {
 			s.awaitSteps(c.Renewals(time.Now().Add(s.config.DefaultTimeout)))
 		case <-done:
 			return
+		}
+	}
+}
+
+// renewIfDue keeps the other pins of a cut while a long dump reads only one of them.
+func (s *server) renewIfDue(c *cut.Cut) {
+	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
+		for _, step := range c.Renewals(now.Add(s.config.DefaultTimeout)) {
+			s.startStep(step, func(*kvpb.Response) {})
 		}
 	}
 }

@@ -52,6 +52,8 @@ func largestRequests() map[string]proto.Message {
 		"BatchGet":       &kvpb.BatchGetRequest{Keys: slices.Repeat([][]byte{key}, command.MaxBatch)},
 		"BatchWrite":     batch,
 		"Txn":            &kvpb.TxnRequest{ThenOps: slices.Repeat([]*kvpb.TxnOp{{Is: &kvpb.TxnOp_Write{Write: put}}}, command.MaxBatch)},
+		"Dump":           &kvpb.DumpRequest{Key: key},
+		"Load":           &kvpb.LoadRequest{Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_HASH, Elements: []*kvpb.Element{{Words: [][]byte{key, value}}}}},
 		"Scan":           &kvpb.ScanRequest{Prefix: key},
 		"DeleteRange":    &kvpb.DeleteRangeRequest{Prefix: key},
 		"Stream":         &kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1, Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}}, 2)},

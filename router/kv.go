@@ -129,6 +129,10 @@ func (s *server) do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error
 func (s *server) await(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	s.dispatcher.Start(ctx, r, s.deadline(ctx), func(response *kvpb.Response) { responses <- response })
+	return awaitResponse(ctx, responses)
+}
+
+func awaitResponse(ctx context.Context, responses <-chan *kvpb.Response) (*kvpb.Response, error) {
 	select {
 	case response := <-responses:
 		return unwrap(response)

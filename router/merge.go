@@ -13,8 +13,10 @@ import (
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // merge yields the records of all shards in key order.
@@ -61,6 +63,7 @@ type span struct {
 	start, end []byte // end is exclusive, empty means none
 	reverse    bool
 	keysOnly   bool
+	anyType    bool // the client accepts collections
 	stale      *kvpb.Stale
 }
 
@@ -79,7 +82,7 @@ func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, hel
 }
 
 func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
-	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, stale: r.Stale}
+	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, stale: r.Stale}
 	s.start, s.end = bounds(r.Prefix, r.Start, r.End)
 	if len(r.PageToken) == 0 {
 		return s, nil
@@ -148,14 +151,16 @@ func (m *merge) add(empty ...*cursor) error {
 	return nil
 }
 
-// pop returns the next record, nil at the end. A record may come with an error:
-// then it is the last one.
+// pop returns the next record, nil at the end. An error ends the scan, and may come with a last record.
 func (m *merge) pop() (*kvpb.Record, error) {
 	if m.limit == 0 || len(m.cursors) == 0 {
 		return nil, nil
 	}
 	c := m.cursors[0]
 	record := c.records[0]
+	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !m.span.anyType {
+		return nil, kvpb.Error(write.ScanMetCollection(record.Key, collection.Type(record.Type)))
+	}
 	c.records = c.records[1:]
 	m.limit--
 	if m.limit == 0 {
@@ -251,6 +256,7 @@ func (c *cursor) requestPage() {
 		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
+		WithTypes:  true, // only pop knows whether the scan gets as far as a collection
 	}
 	c.page = min(2*c.page, c.max)
 	c.pages++

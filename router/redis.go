@@ -106,15 +106,22 @@ func (s redisStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
 	s.dispatcher.Start(internalCtx, r, time.Now().Add(s.config.DefaultTimeout), respond)
 }
 
+// StartWait waits at the key's leader, for a blocking command.
+func (s redisStore) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
+	s.dispatcher.StartWait(ctx, key, seen, func(r *kvpb.Response) {
+		respond(r.GetWait().GetChanged(), r.GetWait().GetVersion(), r.GetError())
+	})
+}
+
 // Scan yields the merged records of all shards until yield has enough.
 func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scan(ctx, r, func(m *merge) error {
 		for {
 			record, err := m.pop()
-			if record == nil || !yield(record) {
+			if record != nil && !yield(record) {
 				return nil
 			}
-			if err != nil {
+			if record == nil || err != nil {
 				return err
 			}
 		}

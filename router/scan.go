@@ -155,7 +155,7 @@ func gather(m *merge) (*kvpb.ScanResponse, error) {
 	for size := 0; size < scanMessageBytes && len(message.Records) < scanMessageRecords; {
 		record, err := m.pop()
 		if record == nil {
-			return message, nil
+			return message, err
 		}
 		message.Records = append(message.Records, record)
 		if err != nil {

@@ -19,17 +19,21 @@ func (s *server) getAtOneMoment(ctx context.Context, r *kvpb.BatchGetRequest) (*
 	}
 	txn := &kvpb.TxnRequest{ThenOps: make([]*kvpb.TxnOp, len(r.Keys))}
 	for i, key := range r.Keys {
-		txn.ThenOps[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: r.OmitValues}}}
+		txn.ThenOps[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: r.OmitValues, WithTypes: r.WithTypes}}}
 	}
 	response, err := s.await(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
 	if err != nil {
 		return nil, err
 	}
 	for i, a := range response.GetTxn().Answers {
-		if d := a.GetError(); d != nil {
+		switch d := a.GetError(); {
+		case d == nil:
+			all.Answers[i] = &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: a.GetGet()}}
+		case d.WrongType:
+			all.Answers[i] = &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Error{Error: d}}
+		default:
 			return nil, kvpb.Error(d)
 		}
-		all.Answers[i] = &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: a.GetGet()}}
 	}
 	return all, nil
 }

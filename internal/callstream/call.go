@@ -33,6 +33,9 @@ type Call struct {
 	Owner    Owner
 	// Urgent passes the bounds on calls in flight and on the queue's delay. The caller bounds such calls.
 	Urgent bool
+	// Parked marks a call that the server holds until something happens. It passes the same bounds, and
+	// takes no slot from other calls. The caller bounds such calls.
+	Parked bool
 
 	// Set before Settled.
 	Fate     Fate

@@ -36,9 +36,11 @@ type Stream struct {
 	// completed ones. Invariant: deadBytes is their memory.
 	queue     []*Call
 	deadBytes int
-	// pending holds every incomplete call by ID. Invariant: bytes is their total size.
+	// pending holds every incomplete call by ID. Invariant: bytes is their total size, and parked
+	// counts those that are Parked.
 	pending map[uint64]*Call
 	bytes   int
+	parked  int
 	lastID  uint64
 
 	sweeper *time.Timer
@@ -88,6 +90,9 @@ func (s *Stream) Send(c *Call) error {
 	c.Request.Id = s.lastID
 	s.pending[s.lastID] = c
 	s.bytes += c.bytes
+	if c.Parked {
+		s.parked++
+	}
 	s.queue = append(s.queue, c)
 	s.sweepBy(c.Deadline)
 	select {
@@ -108,10 +113,10 @@ func (s *Stream) admit(c *Call) error {
 	if s.refusal != nil {
 		return s.refusal
 	}
-	if c.Urgent {
+	if c.Urgent || c.Parked {
 		return nil
 	}
-	if len(s.pending) >= s.config.MaxInflight {
+	if len(s.pending)-s.parked >= s.config.MaxInflight {
 		return ErrBusy
 	}
 	// A call larger than the bound may still go alone.
@@ -168,6 +173,9 @@ func (s *Stream) Close() {
 func (s *Stream) forget(c *Call) {
 	delete(s.pending, c.Request.Id)
 	s.bytes -= c.bytes
+	if c.Parked {
+		s.parked--
+	}
 }
 
 // drop fails and removes a pending call. The lock is held.
@@ -201,6 +209,7 @@ func (s *Stream) fail(cause, refusal error) {
 	clear(s.queue)
 	s.queue = s.queue[:0]
 	s.bytes = 0
+	s.parked = 0
 	s.deadBytes = 0
 	s.mu.Unlock()
 	notifyOwners(calls)

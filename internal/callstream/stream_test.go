@@ -197,6 +197,25 @@ func TestInflightIsBounded(t *testing.T) {
 	wire.receive(t, 2)
 }
 
+func TestParkedCallsTakeNoSlot(t *testing.T) {
+	far := newFar()
+	s := start(t, callstream.Config{Open: far.open, MaxInflight: 1})
+	far.accept(t)
+	first, second := newCall("a", time.Minute), newCall("b", time.Minute)
+	first.Parked, second.Parked = true, true
+	if err := s.Send(&first.Call); err != nil {
+		t.Fatal(err)
+	}
+	send(t, s, "c")
+	if err := s.Send(&second.Call); err != nil {
+		t.Fatalf("a parked call at a full stream: %v", err)
+	}
+	s.Abandon(&first.Call, context.Canceled)
+	if err := s.Send(&newCall("d", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
+		t.Fatalf("the end of a parked call freed a slot: %v", err)
+	}
+}
+
 // Abandoned calls do not accumulate while the stream is blocked.
 func TestAbandonedCallsAreFreed(t *testing.T) {
 	far := newFar()

@@ -23,12 +23,12 @@ type batch struct {
 	bytes    int
 
 	changes  []keyChange  // of data keys
-	suspects []deletedKey // a sample of the deletions among them
+	suspects []deletedKey // a sample of the deleted data keys and nodes
 }
 
 type deletedKey struct {
-	family *family
-	key    []byte
+	among *tombstones
+	key   []byte
 }
 
 func newBatch(e *Engine) *batch {
@@ -57,12 +57,21 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 // note remembers a write for the hot values, the key count and the tombstones.
 func (b *batch) note(f *family, key []byte, deleted bool) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
-	if f.space == engine.Local || !b.engine.config.isData(key) {
-		return
+	switch config := &b.engine.config; {
+	case f.space == engine.Local:
+	case config.isData(key):
+		b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
+		if deleted {
+			b.sample(&f.tombstones, key)
+		}
+	case deleted && config.isNode(key):
+		b.sample(&f.nodeTombstones, key)
 	}
-	b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
-	if deleted && rand.IntN(suspectEvery) == 0 {
-		b.suspects = append(b.suspects, deletedKey{f, bytes.Clone(key)})
+}
+
+func (b *batch) sample(among *tombstones, key []byte) {
+	if rand.IntN(suspectEvery) == 0 {
+		b.suspects = append(b.suspects, deletedKey{among, bytes.Clone(key)})
 	}
 }
 
@@ -79,7 +88,8 @@ func (b *batch) committed() {
 		rest = rest[n:]
 	}
 	for _, s := range b.suspects {
-		s.family.tombstones.suspect(s.key)
+		s.among.deleting.Store(true)
+		s.among.suspect(s.key)
 	}
 }
 

@@ -26,6 +26,9 @@ type Config struct {
 	// DataLower <= key < DataUpper are the data keys of each space but Local: the
 	// engine counts them and keeps scans of them fast. By default all below 0xff.
 	DataLower, DataUpper []byte
+	// NodeLower <= key < NodeUpper are the nodes of collections. The engine frees the disk space of
+	// long runs of deleted ones without waiting for further writes. By default there are none.
+	NodeLower, NodeUpper []byte
 
 	// BlockCacheBytes is the one cache that all families share, index and
 	// filter blocks included. The daemon derives it and the next two from --memory
@@ -84,6 +87,14 @@ func (c *Config) isData(key []byte) bool {
 
 func (c *Config) dataRange() grocksdb.Range {
 	return grocksdb.Range{Start: c.DataLower, Limit: c.DataUpper}
+}
+
+func (c *Config) isNode(key []byte) bool {
+	return string(key) < string(c.NodeUpper) && string(key) >= string(c.NodeLower)
+}
+
+func (c *Config) nodeRange() grocksdb.Range {
+	return grocksdb.Range{Start: c.NodeLower, Limit: c.NodeUpper}
 }
 
 // Check returns the errors that Open would find in the settings.

@@ -19,14 +19,17 @@ type family struct {
 	refs    atomic.Int64 // includes the engine's own reference
 	dropped atomic.Bool  // its space was dropped; a batch may still hold the family
 
-	keys       keyCount
-	tombstones tombstones
+	keys           keyCount
+	tombstones     tombstones // of data keys
+	nodeTombstones tombstones
 }
 
 var _ engine.View = (*family)(nil)
 
 func newFamily(e *Engine, number uint32, h *grocksdb.ColumnFamilyHandle) *family {
 	f := &family{engine: e, number: number, handle: h}
+	f.tombstones.within = e.config.dataRange()
+	f.nodeTombstones.within = e.config.nodeRange()
 	f.refs.Store(1)
 	return f
 }

@@ -13,7 +13,7 @@ const (
 	deletesSkipped = 11
 )
 
-// countingIterator iterates over a family's data keys, past the block cache, and counts the
+// countingIterator iterates over a range of a family's keys, past the block cache, and counts the
 // tombstones that it steps over. RocksDB counts them per thread, so the goroutine
 // stays on its thread until Close.
 type countingIterator struct {
@@ -21,11 +21,11 @@ type countingIterator struct {
 	perf *grocksdb.PerfContext
 }
 
-func newCountingIterator(f *family) countingIterator {
+func newCountingIterator(f *family, within grocksdb.Range) countingIterator {
 	runtime.LockOSThread()
 	it := unopened(f)
 	it.read.SetFillCache(false)
-	it.bound(f.engine.config.DataLower, f.engine.config.DataUpper)
+	it.bound(within.Start, within.Limit)
 	s := countingIterator{it.open(), grocksdb.NewPerfContext()}
 	s.perf.Reset()
 	return s

@@ -80,7 +80,7 @@ type keyScanStep struct {
 }
 
 func (scan *keyScan) read(f *family) (step keyScanStep) {
-	s, began := newCountingIterator(f), time.Now()
+	s, began := newCountingIterator(f, f.engine.config.dataRange()), time.Now()
 	defer s.Close()
 	from := scan.next
 	if from == nil {

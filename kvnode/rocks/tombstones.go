@@ -16,6 +16,10 @@ import (
 // some of the keys that they delete, and a loop looks around each of these
 // suspects and compacts the runs of tombstones that it finds. Deletions that are
 // scattered among live keys cause no compaction.
+//
+// No scan reads the nodes of collections, but deleted ones keep their disk space for
+// as long. Their runs are compacted only after a pause in the sampled deletions,
+// because a busy queue writes enough for RocksDB's own compactions.
 const (
 	// longRun is how many tombstones in one window are worth a compaction. They
 	// cost a scan about a millisecond.
@@ -34,8 +38,9 @@ const (
 	maxCompactionBytes = 2 << 30
 )
 
-// tombstones is what a family knows of its deleted keys.
+// tombstones is what a family knows of the deleted keys in one range.
 type tombstones struct {
+	within   grocksdb.Range
 	deleting atomic.Bool // since the loop last looked
 
 	mu       sync.Mutex
@@ -74,28 +79,34 @@ func (e *Engine) compactTombstones(b *budget) {
 		return // no family may lose a tombstone that is newer than a snapshot; the suspects wait
 	}
 	e.eachSpace(func(f *family) {
-		t := &f.tombstones
-		if t.deleting.Swap(false) {
-			t.wasDeleting = true
-			f.compactRuns(t.takeSuspects(), longRun, b, busyBurst)
-			return
+		f.compactData(b)
+		if t := &f.nodeTombstones; !t.deleting.Swap(false) {
+			f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 		}
-		if t.wasDeleting && b.allows(quietBurst) {
-			keys := t.unfinished
-			t.wasDeleting, t.unfinished = false, nil
-			f.compactRuns(keys, 1, b, quietBurst)
-		}
-		f.compactRuns(t.takeSuspects(), longRun, b, quietBurst)
 	})
+}
+
+func (f *family) compactData(b *budget) {
+	t := &f.tombstones
+	if t.deleting.Swap(false) {
+		t.wasDeleting = true
+		f.compactRuns(t, t.takeSuspects(), longRun, b, busyBurst)
+		return
+	}
+	if t.wasDeleting && b.allows(quietBurst) {
+		keys := t.unfinished
+		t.wasDeleting, t.unfinished = false, nil
+		f.compactRuns(t, keys, 1, b, quietBurst)
+	}
+	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 }
 
 // compactRuns compacts the runs of atLeast tombstones around keys. The keys that
 // the budget or the disk has no room for remain suspects.
-func (f *family) compactRuns(keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
+func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
 	if len(keys) == 0 {
 		return
 	}
-	t := &f.tombstones
 	needed := min(f.property("rocksdb.live-sst-files-size"), maxCompactionBytes) + f.engine.config.DBWriteBufferBytes
 	fits := f.engine.needRoom(needed) == nil
 	slices.SortFunc(keys, bytes.Compare)
@@ -109,9 +120,9 @@ func (f *family) compactRuns(keys [][]byte, atLeast uint64, b *budget, burst tim
 			continue
 		}
 		began := time.Now()
-		run, n := f.runAround(key)
+		run, n := f.runAround(key, t.within)
 		if n >= atLeast && f.mayCompact() {
-			f.compactRun(key, run, n)
+			f.compactRun(t, key, run, n)
 		}
 		seenUpTo = run.Limit
 		b.spend(began)
@@ -121,10 +132,10 @@ func (f *family) compactRuns(keys [][]byte, atLeast uint64, b *budget, burst tim
 // runAround returns the range from the live key before key to the end of the
 // first window without a long run, and its tombstones. It reports none if the
 // range is unreadable.
-func (f *family) runAround(key []byte) (run grocksdb.Range, n uint64) {
-	s := newCountingIterator(f)
+func (f *family) runAround(key []byte, within grocksdb.Range) (run grocksdb.Range, n uint64) {
+	s := newCountingIterator(f, within)
 	defer s.Close()
-	run = f.engine.config.dataRange()
+	run = within
 	if s.SeekLT(key) {
 		run.Start = bytes.Clone(s.Key())
 	} else if s.Err() != nil {
@@ -142,8 +153,7 @@ func (f *family) runAround(key []byte) (run grocksdb.Range, n uint64) {
 	return run, n
 }
 
-func (f *family) compactRun(key []byte, run grocksdb.Range, n uint64) {
-	t := &f.tombstones
+func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uint64) {
 	f.compact(run, grocksdb.KForceOptimized)
 	f.engine.runsCompacted.Add(1)
 	// The compaction ends at the deepest level with a key of the range. If a file

@@ -29,6 +29,8 @@ type applier struct {
 	batch  engine.Batch
 	spare  []job
 	splits []*split // of its shards
+	// applying is the replica whose machine may call FlushEarly.
+	applying *replicaHandle
 }
 
 // job is a run of committed entries to apply, or a task.
@@ -143,12 +145,13 @@ func (a *applier) apply(runs []job) bool {
 	defer a.store.runs.Add(1) // when applied indices are published
 	events := make([]event, len(runs))
 	for i := range runs {
-		runs[i].replica.machine.Committed()
+		a.committed(runs[i].replica)
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
 		if runs[i].run.Reconfigured() {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)
 		}
-		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: runs[i].replica.machine.TakeHistory()}
+		machine := runs[i].replica.machine
+		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: machine.TakeHistory(), garbage: machine.TakeGarbage()}
 	}
 	a.queued.Add(-bytes)
 	a.worker.inbox.post(events...)
@@ -166,7 +169,7 @@ func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err er
 	states = make([]fsm.State, len(runs))
 	for i := range runs {
 		machine := runs[i].replica.machine
-		runs[i].run.Flusher = a
+		runs[i].run.Flusher, a.applying = a, runs[i].replica
 		if err := machine.Apply(&runs[i].run.Run); err != nil {
 			return nil, 0, err
 		}
@@ -185,7 +188,7 @@ func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err er
 			return nil, 0, err
 		}
 		for j := range runs[:i+1] {
-			runs[j].replica.machine.Committed()
+			a.committed(runs[j].replica)
 		}
 	}
 	return states, bytes, nil
@@ -199,8 +202,14 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 	if err := a.commitEarly(); err != nil {
 		return err
 	}
-	m.Committed()
+	a.committed(a.applying)
 	return nil
+}
+
+// committed follows each commit with writes of the replica.
+func (a *applier) committed(h *replicaHandle) {
+	a.reportWrites(h)
+	h.machine.Committed()
 }
 
 // commitEarly commits a partial batch to bound memory. Clients are answered only after the

@@ -28,13 +28,15 @@
 //	bytes of retained log, of requests in flight    internal/memory/plans.go; a shard's share: kvnode/join.go
 //	defaults of clock skew and snapshot rate        config.go; kvnode/snapshot/sender.go
 //	a metric; a health problem                      metrics.go; problems.go
-//	how a request is validated                      request.go, sessions.go, hashes.go
+//	how a request is validated                      worker_admit.go, request.go, sessions.go, hashes.go
 //	size limits; how long retries are known         shard/command/command.go; shard/fsm/sessions.go
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go
 //	the number of readers                           config.go, iowait.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/expiry.go (MaxReap)
+//	ops that read; waiting for a key                collection_read.go; collection_wait.go
+//	when the nodes of deleted collections go        collection_reclaim.go
 //	pages of changes; when they are trimmed         feed.go; feed_trim.go
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go

@@ -38,6 +38,8 @@ type replicaHandle struct {
 	queueState   queueState
 	feed         replicaFeed
 	txns         replicaTxns
+	waits        replicaWaits
+	garbage      replicaGarbage
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.

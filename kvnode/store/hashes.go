@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -27,6 +28,12 @@ func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 func (h *replicaHandle) checkRead(r *Request) *kvpb.ErrorDetail {
 	if r.txnRead != nil {
 		return h.checkFetch(r)
+	}
+	if r.readsCollection() {
+		return h.checkCollectionRead(r)
+	}
+	if wait := r.Call.GetWait(); wait != nil {
+		return cmp.Or(h.checkOp(nil, false), h.checkHash(wait.Key))
 	}
 	if get := r.Call.GetGet(); h.row.Parent != 0 && get != nil {
 		return h.checkHash(get.Key)

@@ -18,14 +18,15 @@ import (
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
-//	applier       applied, created, dropped, expiredFound, pinTaken, locksLoaded, snapshotInstalled, trimPlanned
+//	applier       applied, created, dropped, expiredFound, garbageFound, keysWritten, pinTaken,
+//	              locksLoaded, snapshotInstalled, trimPlanned
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten
 //	state syncer  stateSynced
-//	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, recordingSet,
-//	              trimEnded, writeLocked
+//	readers       expiryAwaited, leaseExpired, versionRead
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
+//	              recordingSet, trimEnded, writeLocked
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 

@@ -25,6 +25,8 @@ type metrics struct {
 	feed   feedMetrics
 	pins   pinMetrics
 	txns   txnMetrics
+
+	collections collectionMetrics
 }
 
 // feedMetrics describe the histories of changes.
@@ -44,6 +46,24 @@ func newFeedMetrics(r prometheus.Registerer, waiting func() float64) feedMetrics
 		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
 		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
 		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
+	}
+}
+
+// collectionMetrics describe the work for collections that is not in the log's metrics.
+type collectionMetrics struct{ reclaimed, rereads prometheus.Counter }
+
+func newCollectionMetrics(s *Store) collectionMetrics {
+	f := promauto.With(s.config.Metrics)
+	named := func(name, help string) prometheus.Opts {
+		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
+	}
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("key_waits", "Requests of routers that wait for a key to change, for blocking commands.")),
+		func() float64 { return float64(s.waitingKeys.Load()) })
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("garbage_age_seconds", "Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
+		func() float64 { return s.garbageAge().Seconds() })
+	return collectionMetrics{
+		reclaimed: f.NewCounter(prometheus.CounterOpts(named("reclaimed_nodes_total", "Nodes of deleted or trimmed collections that this store has removed as a leader."))),
+		rereads:   f.NewCounter(prometheus.CounterOpts(named("collection_rereads_total", "Reads of a collection that started over because a write overtook them."))),
 	}
 }
 

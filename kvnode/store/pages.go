@@ -4,8 +4,10 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Bounds of a page. maxPageRows also counts the expired records that were skipped.
@@ -24,12 +26,9 @@ func (r *Request) scanPage() {
 		r.store.load.firstPages.Add(1)
 	}
 	page, err := readPage(r.read.View, r.Call.GetScanPage(), r.at)
-	switch {
-	case errors.Is(err, errUndecided):
-		r.found = expiryPending
-	case err != nil:
-		r.found = kvpb.ErrorResponse(readFault(r, err))
-	default:
+	if err != nil {
+		r.found = r.failedRead(err)
+	} else {
 		r.found = &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 	}
 	finishReads([]*Request{r})
@@ -64,9 +63,11 @@ func readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kv
 			return nil, errUndecided
 		case record.Expired(at.shard):
 			continue
+		case record.Type != collection.String && !ask.KeysOnly && !ask.WithTypes:
+			return nil, kvpb.Error(write.ScanMetCollection(page.Last, record.Type))
 		}
-		found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry}
-		if !ask.KeysOnly {
+		found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
+		if !ask.KeysOnly && record.Type == collection.String {
 			found.Value = append([]byte(nil), record.Value...)
 		}
 		bytes -= len(found.Key) + len(found.Value) + 16

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -39,7 +40,7 @@ const maxPinsPerShard = 4
 // isOfCut reports whether the request is for handleCutRequest.
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {
-	case *kvpb.Request_CutStep, *kvpb.Request_PinPage:
+	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:
 		return true
 	}
 	return false
@@ -47,8 +48,12 @@ func (r *Request) isOfCut() bool {
 
 // handleCutRequest takes a step of a cut or a page of a pin. h is nil if the shard has no replica here.
 func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
-	if r.Call.GetPinPage() != nil {
-		w.readPin(r, now)
+	if ask := r.Call.GetPinPage(); ask != nil {
+		w.readPin(r, ask, now)
+		return
+	}
+	if ask := r.Call.GetPinGet(); ask != nil {
+		w.readPin(r, ask, now)
 		return
 	}
 	switch step := r.Call.GetCutStep().GetStep(); step {
@@ -67,15 +72,20 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	}
 }
 
-// readPin passes a page to a reader. The snapshot holds no prepared part, so no lock concerns it.
-func (w *worker) readPin(r *Request, now uint64) {
-	ask := r.Call.GetPinPage()
-	p := w.usePin(ask.Cut, r.shard(), now)
-	switch {
-	case p == nil || p.index != ask.Index:
+// pinRead is a request for a page of a pin, or for an op on it.
+type pinRead interface {
+	GetCut() uint64
+	GetIndex() uint64
+}
+
+// readPin passes a read to a reader. The snapshot holds no prepared part, so no lock concerns it.
+func (w *worker) readPin(r *Request, ask pinRead, now uint64) {
+	p := w.usePin(ask.GetCut(), r.shard(), now)
+	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
+	case p == nil || p.index != ask.GetIndex():
 		r.refuse(w.store.noPin(r.shard()))
-	case ask.Page == nil:
-		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the request for a page of a cut names no range"))
+	case r.Call.GetPinPage().GetPage() == nil && (!code.Known() || code.Writes()):
+		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, and no op that only reads"))
 	default:
 		p.snapshot.Retain()
 		r.pin = p
@@ -99,7 +109,7 @@ func (r *Request) readPinPage() {
 	page, err := readPage(r.pin.snapshot, r.Call.GetPinPage().Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
 	r.releaseView()
 	if err != nil {
-		r.refuse(readFault(r, err))
+		r.respond(r.failedRead(err))
 		return
 	}
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: page}})

@@ -76,6 +76,9 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 			Todo: "check its disk, write less, or add a store",
 		})
 	}
+	if p := s.garbageProblem(); p != nil {
+		all = append(all, p)
+	}
 	if t := s.clocks.Load(); t != nil && t.skewed {
 		all = append(all, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemClockSkew,

@@ -152,6 +152,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.raft.Tick()
 		w.requestJoin(h)
 		w.reap(h)
+		w.reclaim(h)
 		w.touch(h)
 	}
 	if h.quiescence.notified {
@@ -180,7 +181,7 @@ func (w *worker) wakeLeader(h *replicaHandle) {
 // quiesceLeader quiesces a group that this store leads, if it is idle.
 func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	after := w.store.config.QuiesceAfter
-	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.hasOpenTxns() || w.store.skewed() {
+	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.mayHaveGarbage() || h.hasOpenTxns() || w.store.skewed() {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)

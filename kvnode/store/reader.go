@@ -5,7 +5,9 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // readers serve confirmed reads from the views that were pinned for them.
@@ -72,12 +74,16 @@ func (p *readers) serve(batch []*Request) {
 			batch[0].releaseView()
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
+		case batch[0].pin != nil && batch[0].Call.GetPinGet() != nil:
+			p.disk.measure(batch[0].readPinGet)
 		case batch[0].pin != nil:
 			p.disk.measure(batch[0].readPinPage)
 		case batch[0].page != nil:
 			p.disk.measure(batch[0].readFeedPage)
 		case batch[0].txnRead != nil:
 			p.disk.measure(batch[0].serveTxnRead)
+		case batch[0].readsCollection():
+			p.disk.measure(batch[0].serveCollection)
 		case batch[0].isPage():
 			p.disk.measure(batch[0].scanPage)
 		default:
@@ -96,8 +102,8 @@ func (p *readers) serve(batch []*Request) {
 }
 
 func sameSpace(a, b *Request) bool {
-	_, get := b.Call.Call.(*kvpb.Request_Get)
-	return get && a.read.View == b.read.View
+	get, isGet := b.Call.Call.(*kvpb.Request_Get)
+	return isGet && len(get.Get.GetOp()) == 0 && a.read.View == b.read.View
 }
 
 // getMany answers gets, and returns how many bytes it has read. Only those whose
@@ -139,6 +145,10 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 		get      kvpb.GetResponse
 	}
 	a.oneof.Get, a.response.Answer = &a.get, &a.oneof
+	ask := r.Call.GetGet()
+	if ask.WithHead {
+		r.addShardState(&a.get)
+	}
 	if ok {
 		record, err := keys.ParseRecord(value)
 		switch {
@@ -146,21 +156,39 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 			return kvpb.ErrorResponse(readFault(r, err))
 		case r.at.undecided(&record):
 			return expiryPending
-		}
-		if !record.Expired(r.at.shard) {
-			r.fill(&record, &a.get, r.Call.GetGet().OmitValue)
+		case record.Expired(r.at.shard):
+		case record.Type != collection.String && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:
+			return r.failedRead(kvpb.Error(write.WrongType()))
+		default:
+			r.fill(&record, &a.get, ask)
 		}
 	}
 	return &a.response
 }
 
-func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, omitValue bool) {
-	response.Found = true
-	response.Version = record.Version
-	response.Length = uint64(len(record.Value))
-	if longest := r.Call.LongestValue; !omitValue && (longest == 0 || len(record.Value) <= int(longest)) {
+// addShardState tells a router that runs ops itself what it cannot know.
+func (r *Request) addShardState(response *kvpb.GetResponse) {
+	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
+}
+
+// fill sets all that a get returns of a record. Only routers get the head of a collection (C23).
+func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) {
+	r.describe(record, response)
+	if record.Type == collection.String {
+		response.Length = uint64(len(record.Value))
+	} else if !ask.WithHead {
+		return
+	}
+	if longest := r.Call.LongestValue; !ask.OmitValue && (longest == 0 || response.Length <= uint64(longest)) {
 		response.Value = append([]byte(nil), record.Value...)
 	}
+}
+
+// describe sets all but the value and its length.
+func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
+	response.Found = true
+	response.Version = record.Version
+	response.Type = kvpb.ValueType(record.Type)
 	if record.Expiry != 0 {
 		response.ExpiryMs, response.TtlMs = record.Expiry, record.Expiry-r.at.leader
 	}

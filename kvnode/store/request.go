@@ -37,6 +37,7 @@ type Request struct {
 	pin     *pin      // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
+	long     bool // it reads many nodes of a collection
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -72,7 +73,11 @@ func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
 // isPage reports whether the read may take as long as many gets.
 func (r *Request) isPage() bool {
-	return r.page != nil || r.pin != nil || request.KindOf(r.Call) == request.ScanPage || r.txnRead != nil && len(r.Call.GetFetch().GetKeys()) > maxReadBatch
+	if r.txnRead != nil {
+		fetch := r.Call.GetFetch()
+		return len(fetch.GetKeys()) > maxReadBatch || len(fetch.GetOps()) > 0
+	}
+	return r.page != nil || r.pin != nil || r.long || request.KindOf(r.Call) == request.ScanPage
 }
 
 // prepare turns the call into what the replica takes.
@@ -81,6 +86,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 		r.read = shard.Read{Done: readFailed, Owner: r}
 		if get := r.Call.GetGet(); get != nil {
 			return r.checkKey(get.Key)
+		}
+		if r.Call.GetFetchNodes() != nil || r.Call.GetWait() != nil {
+			return r.checkKey(request.Key(r.Call))
 		}
 		if r.Call.GetFetch() != nil || r.Call.GetOpenTxns() != nil {
 			r.txnRead = &txnRead{}

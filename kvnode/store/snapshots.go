@@ -341,6 +341,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 	former.Release()
 	h.feed.history = nil                 // until the new machine has applied a run
 	h.publishApplied(e.state, e.nextDue) // no race: the replica has no runs to apply before Installed
+	h.garbage.none = false
 	h.publishEnd(e.conf.End)
 	h.raft.Installed(e.conf, &w.out)
 	h.publishStatus()

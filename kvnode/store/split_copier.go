@@ -29,6 +29,7 @@ type copyJob struct {
 
 	cancelled   atomic.Bool
 	recordsRead atomic.Uint64 // keys, and entries of the index of expiries
+	bytesRead   atomic.Uint64
 
 	// The result.
 	spaces [fsm.Children]engine.Space
@@ -101,6 +102,7 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 		return 0, true
 	}
 	bytes, done, j.err = j.copy.Step(limit)
+	j.bytesRead.Add(uint64(bytes))
 	j.recordsRead.Store(j.copy.Keys + j.copy.Summaries[0].Expiries + j.copy.Summaries[1].Expiries)
 	return bytes, done || j.err != nil
 }
@@ -140,10 +142,11 @@ func (c *copier) close() {
 	c.queue = nil
 }
 
-// copiedBytes estimates the progress by records, because the size of a space is that on the disk.
+// copiedBytes estimates the progress by records, because the size of a space is that on the disk. The
+// bytes read bound the estimate: a collection is one key, however many nodes follow.
 func (j *copyJob) copiedBytes() uint64 {
 	part := float64(j.recordsRead.Load()) / float64(max(1, j.size.Keys+j.expiries))
-	return uint64(min(1, part) * float64(j.size.Bytes))
+	return min(uint64(min(1, part)*float64(j.size.Bytes)), j.bytesRead.Load())
 }
 
 // copyEnded returns a job to its applier.

@@ -79,6 +79,8 @@ type Store struct {
 	diskLow      atomic.Bool
 	load         loadCounters
 	waitingPages atomic.Int64 // of watches
+	waitingKeys  atomic.Int64 // of blocking commands
+	waitBytes    atomic.Int64 // of these Waits
 	clusterLevel risingLevel
 	// syncNow wakes the state syncer; departed reports progress to Depart.
 	syncNow, departed signal
@@ -121,6 +123,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics.txns = newTxnMetrics(s)
 	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse]()}
 	s.metrics.pins = newPinMetrics(c.Metrics)
+	s.metrics.collections = newCollectionMetrics(s)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -315,6 +318,7 @@ func (w *worker) close() {
 		h.view.Release()
 	}
 	w.abandonPages()
+	w.abandonWaits()
 	w.closeCuts()
 	w.submitReads() // release refuses them
 	w.logs.close()

@@ -60,6 +60,8 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 	switch call := r.Call.Call.(type) {
 	case *kvpb.Request_Get:
 		return locks.BlockingRead(call.Get.Key, now, nil)
+	case *kvpb.Request_FetchNodes:
+		return locks.BlockingRead(call.FetchNodes.Key, now, nil)
 	case *kvpb.Request_ScanPage:
 		return locks.BlockingRange(call.ScanPage.Start, call.ScanPage.End, now, nil)
 	case *kvpb.Request_Fetch:

@@ -26,6 +26,13 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 		return h.ifLeading(aboveLevel(h, level.Transactions))
 	case len(fetch.Keys) > command.MaxTxnKeys:
 		return refused(kvpb.Reason_REASON_TOO_LARGE, h.shard, "a read of one moment has %d keys; at most %d", len(fetch.Keys), command.MaxTxnKeys)
+	case len(fetch.Ops) != 0 && len(fetch.Ops) != len(fetch.Keys):
+		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "a read of one moment has %d ops for %d keys", len(fetch.Ops), len(fetch.Keys))
+	}
+	for _, op := range fetch.Ops {
+		if d := h.checkOp(op, false); d != nil {
+			return d
+		}
 	}
 	for _, key := range fetch.Keys {
 		if d := cmp.Or(r.checkKey(key), h.checkHash(key)); d != nil {
@@ -56,14 +63,11 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
 	f.stamps = make([]uint64, len(ask.Keys))
-	for first := 0; first < len(ask.Keys) && f.err == nil && !f.undecided; first += firstMultiGet {
-		f.read(first, ask.Keys[first:min(first+firstMultiGet, len(ask.Keys))])
+	for first := 0; first < len(ask.Keys) && f.err == nil; {
+		first += f.readNext(ask, first)
 	}
 	if f.err != nil {
-		return kvpb.ErrorResponse(readFault(r, f.err))
-	}
-	if f.undecided {
-		return expiryPending
+		return r.failedRead(f.err)
 	}
 	response := &kvpb.FetchResponse{Records: make([]*kvpb.GetResponse, len(ask.Keys)), Stamps: f.stamps, Version: r.txnRead.version}
 	for i := range f.records {
@@ -81,10 +85,42 @@ type fetcher struct {
 	omitValues bool
 	room       int // for values
 
-	records   []kvpb.GetResponse
-	stamps    []uint64 // zero for a key without a record
-	undecided bool
-	err       error
+	records []kvpb.GetResponse
+	stamps  []uint64 // zero for a key without a record
+	visited int      // bytes, by all ops
+	err     error
+}
+
+// readNext reads a key that has an op, or several that have none. It returns how many.
+func (f *fetcher) readNext(ask *kvpb.FetchRequest, first int) (n int) {
+	hasOp := func(i int) bool { return i < len(ask.Ops) && len(ask.Ops[i]) > 0 }
+	if hasOp(first) {
+		f.runOp(first, ask.Keys[first], ask.Ops[first])
+		return 1
+	}
+	for n < firstMultiGet && first+n < len(ask.Keys) && !hasOp(first+n) {
+		n++
+	}
+	f.read(first, ask.Keys[first:first+n])
+	return n
+}
+
+// runOp sets the reply of an op, and the stamp of the head that it has read.
+func (f *fetcher) runOp(i int, key, op []byte) {
+	got, visited := &f.records[i], 0
+	f.err = f.request.readKey(key, func(k *keyReader) (err error) {
+		f.stamps[i] = k.record.Version
+		visited, err = f.request.reply(k, op, got)
+		return err
+	})
+	if len(got.Value) > f.room {
+		got.Value = nil
+	}
+	f.room -= len(got.Value)
+	f.visited += visited
+	if f.visited > command.MaxOutput {
+		f.err = kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction reads more than %d MiB of collections in one shard: split it", command.MaxOutput>>20)
+	}
 }
 
 // read reads the keys from position first on. They are few, because the engine holds all their
@@ -114,9 +150,9 @@ func (f *fetcher) add(i int, value []byte) {
 	f.stamps[i] = record.Version
 	switch at := f.request.at; {
 	case at.undecided(&record):
-		f.undecided = true
+		f.err = cmp.Or(f.err, errUndecided)
 	case !record.Expired(at.shard):
-		f.request.fill(&record, &f.records[i], f.omitValues || len(record.Value) > f.room)
+		f.request.fill(&record, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || len(record.Value) > f.room})
 		f.room -= len(f.records[i].Value)
 	}
 }

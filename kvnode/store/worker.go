@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/spare"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/transport"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -38,6 +37,7 @@ type worker struct {
 	liveness  liveness
 	feed      workerFeed
 	cuts      workerCuts
+	waits     workerWaits
 	applier   *applier
 	logSyncer *logSyncer
 	// departing says that the store is about to stop.
@@ -45,6 +45,8 @@ type worker struct {
 
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
+	// garbage describes that of the shards which it leads.
+	garbage garbageFigures
 	// peerStores are the stores that its replicas share groups with.
 	peerStores atomic.Pointer[[]ident.StoreID]
 }
@@ -121,6 +123,8 @@ func (w *worker) tick() {
 	w.reviewSplits()
 	w.tickFeeds()
 	w.tickCuts()
+	w.tickWaits()
+	w.measureGarbage()
 	w.announceAbandoned()
 }
 
@@ -166,73 +170,6 @@ func (w *worker) step(messages []transport.Envelope) {
 		}
 		w.touch(h)
 	}
-}
-
-// handleRequests hands requests to their replicas, or refuses them.
-func (w *worker) handleRequests(requests []*Request) {
-	if len(requests) == 0 {
-		return
-	}
-	now := w.store.config.Raft.Elapsed()
-	for _, r := range requests {
-		h := w.replicas[r.shard()]
-		if r.isOfCut() {
-			w.handleCutRequest(h, r, now)
-			continue
-		}
-		if d := w.admit(h, r, now); d != nil {
-			r.refuse(d)
-			continue
-		}
-		if r.isFeedPage() {
-			w.beginPage(h, r, now)
-			continue
-		}
-		r.replica = h
-		h.inFlight.Add(r.bytes)
-		h.served.count(r.isRead())
-		if r.isRead() {
-			w.read(h, r)
-		} else {
-			h.raft.Propose(r.proposal)
-		}
-		w.touch(h)
-	}
-}
-
-func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
-	if h == nil {
-		return w.store.splitOrNoReplica(r.shard(), r.Call.GetTarget().GetEpoch())
-	}
-	if r.deadline > 0 && r.deadline <= now {
-		return refused(kvpb.Reason_REASON_DEADLINE, h.shard, "the deadline passed while the request waited for a worker of store %v", w.store.config.Store)
-	}
-	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
-		return d
-	}
-	if d := w.checkRoom(h, r); d != nil {
-		w.store.load.overloads.Add(1)
-		return d
-	}
-	if d := h.checkStamp(r); d != nil {
-		return d
-	}
-	if d := r.prepare(); d != nil {
-		return d
-	}
-	if r.isRead() {
-		return h.checkRead(r)
-	}
-	if d := h.checkHashes(&r.proposal.Command); d != nil {
-		return d
-	}
-	if d := h.checkLevel(&r.proposal.Command); d != nil {
-		return h.ifLeading(d)
-	}
-	if r.isStep() {
-		return w.admitStep(h, r)
-	}
-	return nil
 }
 
 func (w *worker) touch(h *replicaHandle) {
@@ -404,6 +341,7 @@ type applied struct {
 	run     shard.Apply
 	state   fsm.State
 	history *fsm.History // nil if it has not changed
+	garbage bool         // the run may have left some
 }
 
 func (e *applied) handle(w *worker) {
@@ -422,6 +360,9 @@ func (e *applied) handle(w *worker) {
 	}
 	if e.history != nil {
 		w.noteHistory(e.replica, e.history)
+	}
+	if e.garbage {
+		e.replica.garbage.none = false
 	}
 	if e.replica.cut != nil {
 		w.pinIfApplied(e.replica.cut)

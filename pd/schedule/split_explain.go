@@ -138,7 +138,7 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
 	switch room, full := sp.SplitRoomVerdict(sh); {
 	case lopsided(sh) && !sp.spreads(sh):
-		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags")
+		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
 	case !sp.Rules.SplitAuto:
 		return notice(pdpb.NoticeSplitOff, sp.whyOff(), "large shards are slow to move and repair: "+byHand+", or raise split.bytes")
 	case full:

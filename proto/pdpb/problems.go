@@ -14,6 +14,7 @@ const (
 	ProblemNoCompactions = "no_compactions"
 	ProblemWritesStalled = "writes_stalled"
 	ProblemClockSkew     = "clock_skew"
+	ProblemGarbageStuck  = "garbage_stuck"
 	ProblemFailed        = "failed"
 )
 
@@ -22,7 +23,7 @@ func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemNoCompactions,
-		ProblemWritesStalled, ProblemClockSkew, ProblemFailed,
+		ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemFailed,
 	}
 }
 

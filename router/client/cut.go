@@ -18,8 +18,8 @@ var ErrCutLost = errors.New("the cut is lost")
 // Cut is the state of all keys at one moment. It has every write that was acknowledged before
 // CreateCut was called, and each transaction whole or not at all.
 type Cut struct {
-	// Token is for [Range.Cut] and [Client.ReleaseCut]. It is valid on every router, and grants no
-	// rights.
+	// Token is for [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every router, and
+	// grants no rights.
 	Token []byte
 	// Time is the moment, by the router's clock.
 	Time time.Time
@@ -33,7 +33,7 @@ type Cut struct {
 // The cut takes disk space until [Client.ReleaseCut], or until it was not scanned for 2 minutes.
 func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 	var made *kvpb.CreateCutResponse
-	err := c.callCut(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		made, err = router.CreateCut(ctx, &kvpb.CreateCutRequest{})
 		return err
 	})
@@ -45,14 +45,14 @@ func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 
 // ReleaseCut ends a cut. It needs admin on all keys, and succeeds also if the cut has ended already.
 func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
-	return c.callCut(ctx, func(ctx context.Context, router kvpb.KVClient) error {
+	return c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) error {
 		_, err := router.ReleaseCut(ctx, &kvpb.ReleaseCutRequest{Token: token})
 		return err
 	})
 }
 
-// callCut repeats a call on other routers as a scan would.
-func (c *Client) callCut(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
+// callUnary repeats a call on other routers as a scan would, after the errors that mayRepeat accepts.
+func (c *Client) callUnary(ctx context.Context, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	p := c.watchdog()
 	for attempt := 0; ; attempt++ {
 		watched, router, end := p.begin(ctx)
@@ -65,7 +65,7 @@ func (c *Client) callCut(ctx context.Context, call func(context.Context, kvpb.KV
 			return nil
 		}
 		failed := explain(ctx, err)
-		if !p.mayResume(ctx, failed, attempt) {
+		if !mayRepeat(failed) && !isOldRouter(failed.cause) || !p.mayResume(ctx, failed, attempt) {
 			return failed
 		}
 	}

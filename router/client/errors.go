@@ -45,11 +45,11 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s %s: %s", e.Kind.Word(), kvpb.RowOf(e.Reason).Name(), e.Message)
 }
 
-// Is makes errors.Is work with the three kinds, ErrTemporary, ErrHistoryGone and ErrCutLost.
+// Is makes errors.Is work with the three kinds, ErrTemporary, ErrHistoryGone, ErrCutLost and ErrWrongType.
 func (e *Error) Is(target error) bool {
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:
-		return target == ErrRefused || target == ErrTemporary && e.mayPass() ||
+		return target == ErrRefused || target == ErrTemporary && e.mayPass() || target == ErrWrongType && e.WrongType ||
 			target == ErrHistoryGone && e.Reason == kvpb.Reason_REASON_HISTORY_GONE ||
 			target == ErrCutLost && e.Reason == kvpb.Reason_REASON_CUT_LOST
 	case kvpb.Kind_KIND_FAULT:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -22,6 +23,8 @@ type Record struct {
 	// ValueOmitted is set in Write.Previous if Value was dropped because the response was too
 	// large or the router was short of memory.
 	ValueOmitted bool
+	// Type is what the key holds. A collection has no Value.
+	Type Type
 }
 
 // Write is the outcome of a write.
@@ -59,22 +62,25 @@ type readOptions struct {
 	stale     *kvpb.Stale
 	omitValue bool
 	oneMoment bool
+	withTypes bool
 }
 
 // Stale lets any replica serve the read from data at most maxAge old, subject to clock skew
 // between stores. It may return writes that a shard lost in disaster recovery.
 func Stale(maxAge time.Duration) ReadOption {
-	return func(o *readOptions) {
-		o.stale = &kvpb.Stale{MaxAgeMs: uint32(min(max(0, maxAge.Milliseconds()), math.MaxUint32))}
-	}
+	return func(o *readOptions) { o.stale = staleBy(maxAge) }
 }
 
-// OmitValue reads only a key's existence, version and expiry.
+func staleBy(maxAge time.Duration) *kvpb.Stale {
+	return &kvpb.Stale{MaxAgeMs: uint32(min(max(0, maxAge.Milliseconds()), math.MaxUint32))}
+}
+
+// OmitValue reads only a key's existence, type, version and expiry.
 func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true } }
 
 // OneMoment makes [Client.BatchGet] read all keys at the same moment, so that it never sees a part
 // of a transaction. It is then a [Txn] of gets: it has that call's limits, cannot be stale, and
-// fails as a whole.
+// fails as a whole, except with [ErrWrongType].
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
@@ -84,13 +90,17 @@ func (c *Client) Get(ctx context.Context, key []byte, options ...ReadOption) (re
 		option(&o)
 	}
 	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
-		Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue,
+		Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes,
 	}}}, false)
 	if err != nil {
 		return Record{}, false, err
 	}
 	got := answer.GetGet()
-	return Record{Key: key, Value: got.GetValue(), Version: got.GetVersion(), Expiry: timeOf(got.GetExpiryMs())}, got.GetFound(), nil
+	return foundRecord(key, got), got.GetFound(), nil
+}
+
+func foundRecord(key []byte, got *kvpb.GetResponse) Record {
+	return Record{Key: key, Value: got.GetValue(), Version: got.GetVersion(), Expiry: timeOf(got.GetExpiryMs()), Type: Type(got.GetType())}
 }
 
 // batchWidth bounds the keys of one BatchGet that are in flight at once.
@@ -127,7 +137,9 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 	}
 	result, err := c.Txn(ctx, Txn{Then: gets})
 	for _, got := range result.Outcomes {
-		err = cmp.Or(err, got.Err)
+		if !errors.Is(got.Err, ErrWrongType) {
+			err = cmp.Or(err, got.Err)
+		}
 	}
 	answers := make([]Answer, len(keys))
 	for i := range answers {
@@ -136,7 +148,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 			continue
 		}
 		got := result.Outcomes[i]
-		answers[i] = Answer{Record: got.Record, Found: got.Found}
+		answers[i] = Answer{Record: got.Record, Found: got.Found, Err: got.Err}
 	}
 	return answers
 }
@@ -150,7 +162,7 @@ func previous(r *kvpb.Record) *Record {
 }
 
 func recordOf(r *kvpb.Record) Record {
-	return Record{Key: r.Key, Value: r.Value, Version: r.Version, Expiry: timeOf(r.ExpiryMs), ValueOmitted: r.ValueOmitted}
+	return Record{Key: r.Key, Value: r.Value, Version: r.Version, Expiry: timeOf(r.ExpiryMs), ValueOmitted: r.ValueOmitted, Type: Type(r.Type)}
 }
 
 // timeOf converts Unix milliseconds; 0 becomes the zero time.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"math"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -24,6 +23,9 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
+	// WithTypes yields collections too, each with its Type and no value. Without it or KeysOnly, the
+	// scan ends at the first collection with [ErrWrongType].
+	WithTypes bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
 	StaleBy time.Duration
 	// Cut, if set, is the token of a [Cut]. The scan then yields the keys as they were at that moment,
@@ -39,10 +41,10 @@ type Range struct {
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
-			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
+			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly, WithTypes: r.WithTypes,
 		}}
 		if r.StaleBy > 0 {
-			s.request.Stale = &kvpb.Stale{MaxAgeMs: uint32(min(r.StaleBy.Milliseconds(), math.MaxUint32))}
+			s.request.Stale = staleBy(r.StaleBy)
 		}
 		for attempt := 0; ; attempt++ {
 			before := s.yielded

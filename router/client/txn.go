@@ -35,7 +35,7 @@ func GetOp(key []byte, options ...ReadOption) Op {
 	for _, option := range options {
 		option(&o)
 	}
-	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue}}
+	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes}}
 }
 
 // TxnResult is the result of a [Txn]. Then took effect if both Succeeded and Applied are true.
@@ -106,7 +106,5 @@ func (o Op) txnOutcome(a *kvpb.TxnAnswer) TxnOutcome {
 		return TxnOutcome{Write: writeOf(is.Write)}
 	}
 	got := a.GetGet()
-	return TxnOutcome{Found: got.GetFound(), Record: Record{
-		Key: bytes.Clone(o.get.GetKey()), Value: got.GetValue(), Version: got.GetVersion(), Expiry: timeOf(got.GetExpiryMs()),
-	}}
+	return TxnOutcome{Found: got.GetFound(), Record: foundRecord(bytes.Clone(o.get.GetKey()), got)}
 }

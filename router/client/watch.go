@@ -58,6 +58,9 @@ func (k EventKind) String() string {
 type Event struct {
 	Kind EventKind
 	Record
+	// Command names the change of a collection as Redis's keyspace events do, such as "hset". The event
+	// has no elements: read them with [Client.Dump].
+	Command string
 	// ResumeToken, if not nil, resumes exactly after this event. One comes within a second of a change.
 	ResumeToken []byte
 }
@@ -185,6 +188,7 @@ func (s *watcher) isRepeat(c *kvpb.Change, hasToken bool) bool {
 
 func eventOf(c *kvpb.Change) Event {
 	e := Event{Kind: EventPut, Record: Record{Key: c.Key, Value: c.Value, Version: c.Version, Expiry: timeOf(c.ExpiryMs), ValueOmitted: c.ValueOmitted}}
+	e.Type, e.Command = Type(c.Type), c.Event
 	switch c.Kind {
 	case kvpb.ChangeKind_CHANGE_KIND_DELETE:
 		e.Kind = EventDelete

@@ -3,6 +3,7 @@ package cut
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"sort"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -43,6 +44,17 @@ func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 // Page returns the request for a page of a pin. It renews that pin.
 func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, Page: page}}}
+}
+
+// PinOf returns the pin that has a key.
+func (c *Cut) PinOf(key []byte) Pin {
+	hash := partition.Of(key)
+	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
+}
+
+// Get returns the request for an op that reads a key of a pin. It renews that pin.
+func (c *Cut) Get(p Pin, get *kvpb.GetRequest) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_PinGet{PinGet: &kvpb.PinGetRequest{Cut: c.ID, Index: p.Index, Get: get}}}
 }
 
 // Renewals keep all pins for another lifetime (B5).

@@ -17,6 +17,7 @@ import (
 type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // see beginWait
+	keyWaits        budget.Budget // see StartWait
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec
 }
@@ -39,6 +40,7 @@ const (
 	causeQueueDelay  Cause = "queue_delay"
 	causeWaiting     Cause = "waiting"
 	causeLargeWrites Cause = "large_writes"
+	causeKeyWaits    Cause = "key_waits"
 )
 
 // How long a rejected client should wait.

@@ -76,6 +76,7 @@ func New(c Config) *Dispatcher {
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},
 			waiting:  budget.Budget{Max: int64(c.MaxInflight)},
+			keyWaits: budget.Budget{Max: maxWaitBytes},
 			queueOf:  c.QueueOf,
 		},
 		largeValues: largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
@@ -182,7 +183,7 @@ func (d *Dispatcher) release(f *flight) {
 	if f.admitted {
 		d.admission.release(f.memory)
 	}
-	if f.backoffs > 0 {
+	if f.backoffs > 0 && !f.parked {
 		d.admission.endWait(f.ctx)
 	}
 }
@@ -193,8 +194,8 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	if f.step != nil {
 		return // its transaction is recorded as a whole
 	}
-	if f.feed {
-		d.metrics.recordFeed(f, r)
+	if f.feed || f.parked {
+		d.metrics.recordHeld(f, r)
 		return
 	}
 	if r.GetError() == nil && f.caller.Metered() {

@@ -39,6 +39,7 @@
 //	transactions; their steps; their metrics       txn.go; txn_run.go; txn_metrics.go
 //	resolving locks; forgetting commits            txn_background.go
 //	pages of changes, for watches                  feed.go
+//	waiting for a key, for blocking commands       collection_wait.go
 //	a request metric; the slow log                 metrics.go; slow.go
 //	what miructl top learns of a request           load.go
 //	a request's validation, routing key or name    shard/request/kinds.go

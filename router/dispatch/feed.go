@@ -46,8 +46,8 @@ func (f *flight) attemptFeed(table *routes.Table) {
 	f.send(table)
 }
 
-// recordFeed counts a page of changes.
-func (m *metrics) recordFeed(f *flight, r *kvpb.Response) {
+// recordHeld counts a request that a store may have held for long: a page of changes, or a Wait.
+func (m *metrics) recordHeld(f *flight, r *kvpb.Response) {
 	if d := r.GetError(); d != nil {
 		m.requests.WithLabelValues(f.name, reasonName(d.Reason)).Inc()
 		return

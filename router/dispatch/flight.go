@@ -64,6 +64,7 @@ type flight struct {
 	admitted bool
 	atStore  bool  // route never changes; see StartAtStore
 	feed     bool  // a page of changes; see StartFeedPage
+	parked   bool  // it waits for a key; see StartWait
 	keys     int32 // as load.CountKeys counts them
 
 	attempts       int
@@ -178,7 +179,7 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.Session = f.session()
 	c.Request.LongestValue = f.valueLimit()
 	c.Deadline, c.Owner = f.deadline, f
-	c.Urgent = f.urgent
+	c.Urgent, c.Parked = f.urgent, f.parked
 	if err := f.dispatcher.pool.Send(f.store, table.Addr(f.store), c); err != nil {
 		f.handleUnsent(err)
 	}
@@ -216,7 +217,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.store))
 		return
 	}
-	if !f.stale && !f.feed && !f.atStore { // a deposed leader may answer these
+	if !f.stale && !f.feed && !f.parked && !f.atStore { // a deposed leader may answer these
 		f.dispatcher.cache.Confirm(f.route, f.store)
 	}
 	if f.valueOmitted(r) {
@@ -347,7 +348,9 @@ func (f *flight) handleLost(cause error) {
 
 // retryLater retries after a backoff, which ends at the deadline at the latest.
 func (f *flight) retryLater(why *kvpb.ErrorDetail, v verdict, atLeast time.Duration) {
-	if f.backoffs == 0 {
+	if f.parked {
+		atLeast = max(atLeast, waitBackoff)
+	} else if f.backoffs == 0 {
 		if d := f.dispatcher.admission.beginWait(f.ctx, f.ambiguousErr != nil || f.urgent); d != nil {
 			f.fail(d)
 			return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
@@ -206,12 +207,20 @@ func reveals(w *write.Write) bool {
 	switch w.Op {
 	case command.Put, command.Delete, command.Append, command.SetRange, command.Expire:
 		return w.ReturnPrevious || w.Condition != nil
+	case command.Collection:
+		code := collection.CodeOf(w.Value)
+		return !code.Known() || code.Reads() || w.Condition != nil
 	default:
 		return true
 	}
 }
 
+// mayCreate reports whether the quota of keys refuses a write. It refuses every op that can add
+// elements, and no op that only removes them (C24).
 func mayCreate(w *write.Write) bool {
+	if w.Op == command.Collection {
+		return collection.CodeOf(w.Value).Grows()
+	}
 	_, byValue := w.Condition.GetIs().(*kvpb.Condition_Value)
 	mustExist := byValue || w.Condition.GetPresent() || w.Condition.GetVersion() != 0
 	return !mustExist && w.Op != command.Delete && w.Op != command.Expire

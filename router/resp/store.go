@@ -23,6 +23,10 @@ type Store interface {
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
+	// StartWait calls respond once, which must not block: when the key's version may differ from seen
+	// (zero: absent), after about 20 s, when ctx ends, or with an error. With changed, version is one
+	// that the key has had. It checks no rights and charges nothing.
+	StartWait(ctx context.Context, key []byte, seen uint64, respond func(changed bool, version uint64, err *kvpb.ErrorDetail))
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
 	// Status is what INFO and WAIT report.

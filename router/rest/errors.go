@@ -19,6 +19,7 @@ type failure struct {
 	Store        uint64 `json:"store,omitempty"`
 	Term         uint64 `json:"term,omitempty"`
 	RetryAfterMS uint32 `json:"retry_after_ms,omitempty"`
+	WrongType    bool   `json:"wrong_type,omitempty"`
 }
 
 // failed is the body of an answer that failed.
@@ -29,7 +30,7 @@ type failed struct {
 func failureOf(d *kvpb.ErrorDetail) failure {
 	return failure{
 		Kind: d.Kind.Word(), Reason: kvpb.RowOf(d.Reason).Name(), Message: d.Message,
-		Shard: d.Shard, Store: d.Store, Term: d.Term, RetryAfterMS: d.RetryAfterMs,
+		Shard: d.Shard, Store: d.Store, Term: d.Term, RetryAfterMS: d.RetryAfterMs, WrongType: d.WrongType,
 	}
 }
 

@@ -35,6 +35,7 @@ type incremented struct {
 func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
 	get := &kvpb.GetRequest{Key: []byte(r.PathValue("key")), Stale: q.stale()}
+	get.WithTypes = q.flag("with_types") || r.Method == http.MethodHead
 	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
 	defer cancel()
 	if d := q.done(); d != nil {
@@ -62,6 +63,9 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 	}
 	defer release()
 	setVersion(w, got.Version)
+	if name := typeName(got.Type); name != "" {
+		w.Header().Set("X-Miruvor-Type", name)
+	}
 	if got.ExpiryMs > 0 {
 		w.Header().Set("X-Miruvor-Expires", timestamp(got.ExpiryMs).String())
 		w.Header().Set("X-Miruvor-TTL", (time.Duration(got.TtlMs) * time.Millisecond).String())

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // JSON has no byte strings. Keys and values that are text appear as they are ("key"), others
@@ -22,15 +23,26 @@ type record struct {
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Version      number    `json:"version"`
 	Expires      timestamp `json:"expires,omitempty"`
+	// Type is set for a collection, which has no value. Event names its change in a watch.
+	Type  string `json:"type,omitempty"`
+	Event string `json:"event,omitempty"`
+}
+
+// typeName is empty for a string.
+func typeName(t kvpb.ValueType) string {
+	if t == kvpb.ValueType_VALUE_TYPE_STRING {
+		return ""
+	}
+	return collection.Type(t).String()
 }
 
 func recordOf(r *kvpb.Record, keysOnly bool) *record {
 	if r == nil {
 		return nil
 	}
-	out := &record{Version: number(r.Version), Expires: timestamp(r.ExpiryMs), ValueOmitted: r.ValueOmitted}
+	out := &record{Version: number(r.Version), Expires: timestamp(r.ExpiryMs), ValueOmitted: r.ValueOmitted, Type: typeName(r.Type)}
 	out.Key, out.KeyBase64 = split(r.Key)
-	if !keysOnly && !r.ValueOmitted {
+	if !keysOnly && !r.ValueOmitted && out.Type == "" {
 		out.Value, out.ValueBase64 = split(r.Value)
 	}
 	return out

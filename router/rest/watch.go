@@ -156,8 +156,9 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 // change buffers a small change, and sends a large one at once. JSON has no raw line breaks, so no
 // key or value can end its event.
 func (o *eventOutput) change(c *kvpb.Change) error {
-	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted}
+	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
 	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)
+	data.Event = c.Event
 	o.buf.WriteString("event: " + eventNames[c.Kind] + "\ndata: ")
 	if len(c.Value) <= textPartBytes {
 		err := o.encode.Encode(data)

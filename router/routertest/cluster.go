@@ -33,6 +33,8 @@ type Cluster struct {
 	oneHashOnly bool
 	// requests counts those that each store received.
 	requests map[ident.StoreID]int
+	// waits cancels the Waits that stores hold, by their IDs.
+	waits map[uint64]context.CancelFunc
 	// messages counts those that all stores received.
 	messages atomic.Int64
 
@@ -62,7 +64,7 @@ func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
 	c := &Cluster{
 		shards: map[ident.ShardID]*shard{}, lastID: ident.ShardID(shards), hints: true,
-		requests: map[ident.StoreID]int{}, changed: make(chan struct{}),
+		requests: map[ident.StoreID]int{}, waits: map[uint64]context.CancelFunc{}, changed: make(chan struct{}),
 	}
 	for n := range stores {
 		c.Stores = append(c.Stores, newStore(t, c, ident.StoreID(n+1)))

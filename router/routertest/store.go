@@ -94,6 +94,12 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 				go s.servePage(stream.Context(), r, send)
 				continue
 			}
+			if wait := r.GetWait(); wait != nil && !wait.Cancel {
+				go s.serveWait(s.cluster.beginWait(stream.Context(), wait.Id), r, send)
+				continue
+			} else if wait != nil {
+				s.cluster.endWait(wait.Id)
+			}
 			if answer := s.cluster.answer(s.ID, r); answer != nil {
 				answer.Id = r.Id
 				answers.Responses = append(answers.Responses, answer)

@@ -251,7 +251,7 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 	case failed.moved: // the next phase has the new routes
 	case d.Lock != nil:
 		t.conflict(d.Lock)
-	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
+	case t.lacksTransactions(d):
 		t.coordinator.markUnavailable(failed.Pin.Shard, t.now)
 		t.unavailable(failed.Pin.Shard)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW:

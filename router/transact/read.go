@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 const (
@@ -23,33 +23,23 @@ const (
 //
 // It fetches the keys from all shards. Once all have answered, it fetches them again without their
 // values. If no key has changed between its two fetches, all values held together when the first
-// round ended, and the router evaluates the transaction on them.
+// round ended, and the router evaluates the transaction on them. The reply of an op counts as
+// a value: the version of a collection's head stands for all its elements (C6).
 type read struct {
 	txn     *kvpb.TxnRequest
-	keys    map[string]position
+	items   map[item]position
 	fetches []*fetch
 	resized bool // the first round was repeated with room for the values
 	second  bool // the second round is sent
 }
 
-// fetch is what a read asks of one shard.
-type fetch struct {
-	route  *routes.Route
-	keys   [][]byte
-	values bool // one of them is needed
-	first  *kvpb.FetchResponse
-	step   *Step // of the current round
-}
-
-// position locates a key in the fetches.
-type position struct {
-	fetch *fetch
-	index int
-}
-
 func (t *Txn) beginRead() phase {
 	r := newRead(t.call.Request.GetTxn(), t.table)
 	t.result.Shards = len(r.fetches)
+	if slices.ContainsFunc(r.fetches, func(f *fetch) bool { return len(f.keys) > command.MaxTxnKeys }) { // many ops on few keys
+		t.failedReads = maxReads
+		return nil
+	}
 	for _, f := range r.fetches {
 		if t.coordinator.isUnavailable(f.route.Shard, t.now) {
 			t.unavailable(f.route.Shard)
@@ -59,42 +49,37 @@ func (t *Txn) beginRead() phase {
 	// The shards share the limit of a response, so that the router's memory does not grow with their number.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
 	for _, f := range r.fetches {
-		f.send(t, &kvpb.FetchRequest{Keys: f.keys, OmitValues: !f.values, MaxBytes: uint32(share)})
+		f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops, OmitValues: !f.values, MaxBytes: uint32(share)})
 	}
 	return r
 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
-	r := &read{txn: txn, keys: make(map[string]position, len(txn.Compare)+len(txn.ThenOps))}
+	r := &read{txn: txn, items: make(map[item]position, len(txn.Compare)+len(txn.ThenOps))}
 	byShard := map[*routes.Route]*fetch{}
-	add := func(key []byte, value bool) {
-		at, known := r.keys[string(key)]
+	add := func(key, op []byte, value bool) {
+		at, known := r.items[item{string(key), string(op)}]
 		if !known {
 			route := table.Find(key)
 			if byShard[route] == nil {
 				byShard[route] = &fetch{route: route}
 				r.fetches = append(r.fetches, byShard[route])
 			}
-			at = position{byShard[route], len(byShard[route].keys)}
-			at.fetch.keys = append(at.fetch.keys, key)
-			r.keys[string(key)] = at
+			at = byShard[route].add(key, op)
+			r.items[item{string(key), string(op)}] = at
 		}
 		at.fetch.values = at.fetch.values || value
 	}
 	for _, c := range txn.Compare {
 		_, byValue := c.Condition.GetIs().(*kvpb.Condition_Value)
-		add(c.Key, byValue)
+		add(c.Key, nil, byValue)
 	}
 	for _, branch := range [...][]*kvpb.TxnOp{txn.ThenOps, txn.ElseOps} {
 		for _, op := range branch {
-			add(op.GetGet().Key, !op.GetGet().OmitValue)
+			add(op.GetGet().Key, op.GetGet().Op, returnsValue(op.GetGet()))
 		}
 	}
 	return r
-}
-
-func (f *fetch) send(t *Txn, r *kvpb.FetchRequest) {
-	f.step = t.send(&Step{Request: &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: r}}, Pin: parts.PinOf(f.route), Deadline: t.call.Deadline})
 }
 
 func (r *read) advance(t *Txn) bool {
@@ -118,7 +103,7 @@ func (r *read) advance(t *Txn) bool {
 func (r *read) handleFailure(t *Txn, s *Step) {
 	switch {
 	case s.moved: // the next phase has the new routes
-	case s.err.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
+	case t.lacksTransactions(s.err):
 		t.coordinator.markUnavailable(s.Pin.Shard, t.now)
 		t.unavailable(s.Pin.Shard)
 	default:
@@ -134,6 +119,10 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	if slices.ContainsFunc(r.fetches, (*fetch).lacksValues) {
 		return !r.resize(t)
 	}
+	if r.lacksHead() {
+		t.failedReads = maxReads
+		return true
+	}
 	if r.isOfOneMoment(t.call.Validate) {
 		r.answer(t)
 		return true
@@ -145,8 +134,13 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	return false
 }
 
-func (f *fetch) lacksValues() bool {
-	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
+// lacksHead reports whether a get wants the head of a collection, which only a shard's log returns.
+func (r *read) lacksHead() bool {
+	lacks := func(op *kvpb.TxnOp) bool {
+		get := op.GetGet()
+		return get.WithHead && returnsValue(get) && isCollection(r.record(get.Key, get.Op))
+	}
+	return slices.ContainsFunc(r.txn.ThenOps, lacks) || slices.ContainsFunc(r.txn.ElseOps, lacks)
 }
 
 // resize fetches again from the shards whose values exceeded their share. If they cannot fit, it
@@ -171,7 +165,7 @@ func (r *read) resize(t *Txn) bool {
 	r.resized = true
 	for _, f := range r.fetches {
 		if f.lacksValues() {
-			f.send(t, &kvpb.FetchRequest{Keys: f.keys})
+			f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops})
 		}
 	}
 	return true
@@ -220,24 +214,38 @@ func (r *read) answer(t *Txn) {
 	}
 	got.Answers = make([]*kvpb.TxnAnswer, len(branch))
 	for i, op := range branch {
-		record := r.record(op.GetGet().Key)
-		if op.GetGet().OmitValue && len(record.Value) > 0 {
-			record = &kvpb.GetResponse{Found: true, Version: record.Version, ExpiryMs: record.ExpiryMs, TtlMs: record.TtlMs, Length: record.Length}
-		}
-		got.Answers[i] = &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: record}}
+		got.Answers[i] = r.answerGet(op.GetGet())
 	}
 	t.answerTxn(got, failedHash)
 }
 
-func (r *read) record(key []byte) *kvpb.GetResponse {
-	at := r.keys[string(key)]
+func (r *read) answerGet(get *kvpb.GetRequest) *kvpb.TxnAnswer {
+	record := r.record(get.Key, get.Op)
+	switch {
+	case len(get.Op) > 0:
+	case isCollection(record) && !get.OmitValue && !get.WithTypes: // C23
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: write.WrongType()}}
+	case get.OmitValue && len(record.Value) > 0:
+		record = &kvpb.GetResponse{Found: true, Version: record.Version, ExpiryMs: record.ExpiryMs, TtlMs: record.TtlMs, Length: record.Length}
+	}
+	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: record}}
+}
+
+func returnsValue(get *kvpb.GetRequest) bool { return !get.OmitValue || len(get.Op) > 0 }
+
+func isCollection(record *kvpb.GetResponse) bool {
+	return record.Type != kvpb.ValueType_VALUE_TYPE_STRING
+}
+
+func (r *read) record(key, op []byte) *kvpb.GetResponse {
+	at := r.items[item{string(key), string(op)}]
 	return at.fetch.first.Records[at.index]
 }
 
 func (r *read) returnedBytes(gets []*kvpb.TxnOp) (n uint64) {
 	for _, op := range gets {
-		if !op.GetGet().OmitValue {
-			n += r.record(op.GetGet().Key).Length
+		if get := op.GetGet(); returnsValue(get) {
+			n += r.record(get.Key, get.Op).Length
 		}
 	}
 	return n
@@ -246,7 +254,7 @@ func (r *read) returnedBytes(gets []*kvpb.TxnOp) (n uint64) {
 // failedComparison returns the first comparison that does not hold, or nil.
 func (r *read) failedComparison() *kvpb.Compare {
 	for _, c := range r.txn.Compare {
-		if !holds(c.Condition, r.record(c.Key)) {
+		if !holds(c.Condition, r.record(c.Key, nil)) {
 			return c
 		}
 	}
@@ -262,7 +270,7 @@ func holds(c *kvpb.Condition, record *kvpb.GetResponse) bool {
 	case *kvpb.Condition_Version:
 		return record.Found && record.Version == is.Version
 	case *kvpb.Condition_Value:
-		return record.Found && bytes.Equal(record.Value, is.Value)
+		return record.Found && !isCollection(record) && bytes.Equal(record.Value, is.Value)
 	}
 	return false // a valid transaction has no other
 }

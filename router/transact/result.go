@@ -72,6 +72,12 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.retry(d)
 }
 
+// lacksTransactions reports whether a refusal shows a shard below level.Transactions. That of a call
+// with ops shows only that it is below level.Collections, and must not stop other transactions.
+func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
+	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
+}
+
 // unavailable ends a transaction that needs a higher level than a shard has (X13).
 func (t *Txn) unavailable(shard ident.ShardID) {
 	d := t.refusalBelowLevel()

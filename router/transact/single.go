@@ -52,11 +52,11 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 		t.answer(s.step.response)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
 		t.restamp(d, d.NowMs)
-	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && s.step.Request.GetLargeTxn() != nil:
+	case t.lacksTransactions(d) && s.step.Request.GetLargeTxn() != nil:
 		t.coordinator.markUnavailable(s.step.Pin.Shard, t.now)
 		t.unavailable(s.step.Pin.Shard)
 	default:
-		t.result.Unavailable = d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && t.doubt == nil
+		t.result.Unavailable = t.lacksTransactions(d) && t.doubt == nil
 		t.fail(d)
 	}
 }

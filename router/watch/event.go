@@ -18,13 +18,14 @@ type event struct {
 }
 
 // eventOverhead is the memory of an event beside its key and value.
-const eventOverhead = 160
+const eventOverhead = 192
 
 // newEvent copies the change, so that a queue does not keep whole pages alive.
 func newEvent(c *keys.Change, version uint64, keysOnly bool) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kindOf(c), Cause: causeOf(command.Kind(c.Cause)),
 		Key: bytes.Clone(c.Key), Version: version, ExpiryMs: c.Expiry, ExpiryGiven: c.ExpiryGiven,
+		Type: kvpb.ValueType(c.Type), Event: c.Op.Event(),
 	}}
 	switch {
 	case keysOnly:
@@ -58,6 +59,7 @@ var causes = [...]kvpb.ChangeCause{
 	command.Expire:         kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE,
 	command.DeleteRange:    kvpb.ChangeCause_CHANGE_CAUSE_DELETE_RANGE,
 	command.Reap:           kvpb.ChangeCause_CHANGE_CAUSE_EXPIRED,
+	command.Collection:     kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION,
 }
 
 func causeOf(k command.Kind) kvpb.ChangeCause {
@@ -72,7 +74,7 @@ func (e *event) queuedBytes() int { return eventOverhead + len(e.change.Key) + l
 
 // sentBytes is about its size in a message.
 func (e *event) sentBytes() int {
-	size := 32 + len(e.change.Key) + len(e.change.Value)
+	size := 32 + len(e.change.Key) + len(e.change.Value) + len(e.change.Event)
 	if e.large != nil {
 		size += e.large.length
 	}
@@ -107,7 +109,7 @@ func (h *Hub) readValue(e *event) *valueRead {
 	r := &valueRead{done: make(chan struct{})}
 	e.large.read = weak.Make(r)
 	c := &e.change
-	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key}}}
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}} // a collection may have replaced the value
 	h.config.Dispatcher.Start(h.trusted, get, time.Now().Add(h.config.Timeout), func(response *kvpb.Response) {
 		r.failure = response.GetError()
 		r.change = &kvpb.Change{Kind: c.Kind, Cause: c.Cause, Key: c.Key, Version: c.Version, ExpiryMs: c.ExpiryMs, ExpiryGiven: c.ExpiryGiven}

@@ -161,7 +161,7 @@ func (w *watch) sendState(first []mark) error {
 func (w *watch) stateEvent(r *kvpb.Record) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
-		Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs,
+		Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type,
 	}}
 	if w.selection.exact && len(r.Value) > freeMessageBytes {
 		e.large = &largeValue{length: len(r.Value)}
@@ -179,14 +179,14 @@ func markOf(marks []mark, hash partition.Hash) mark {
 func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	s, c := &w.selection, &w.hub.config
 	if !s.exact {
-		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly}
+		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly, WithTypes: true}
 		if len(s.prefix) > 0 && s.whole {
-			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly} // with a whole tag it asks one shard
+			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly, WithTypes: true} // with a whole tag it asks one shard
 		}
 		return c.Scan(w.ctx, scan, send)
 	}
 	responses := make(chan *kvpb.Response, 1)
-	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly}}}
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly, WithTypes: true}}}
 	c.Dispatcher.Start(w.ctx, get, time.Now().Add(c.Timeout), func(r *kvpb.Response) { responses <- r })
 	response := <-responses
 	if d := response.GetError(); d != nil {
@@ -196,5 +196,5 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	if !got.Found {
 		return nil
 	}
-	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs}}})
+	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: got.Type}}})
 }

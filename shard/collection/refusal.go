@@ -30,9 +30,12 @@ func (r *Refusal) Error() string { return r.Text }
 // WrongTypeText is Redis's error for a command on a key of another type.
 const WrongTypeText = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
+// LoadingText is the error of an op on a key that has not received its last piece.
+const LoadingText = "ERR this key is being restored or imported: wait until that has finished, or delete the key"
+
 var (
 	errWrongType = &Refusal{WrongType, WrongTypeText}
-	errLoading   = &Refusal{Loading, "ERR this key is being restored or imported: wait until that has finished, or delete the key"}
+	errLoading   = &Refusal{Loading, LoadingText}
 
 	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: "+
 		"ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN", MaxReply)

@@ -84,6 +84,9 @@ func (m *Machine) Configuration() Configuration { return m.conf }
 // Space is where the machine writes.
 func (m *Machine) Space() engine.Space { return m.view.Space() }
 
+// View is the machine's view of its space. It does not show the open batch.
+func (m *Machine) View() engine.View { return m.view }
+
 // Close releases the view.
 func (m *Machine) Close() { m.view.Release() }
 

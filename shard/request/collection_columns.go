@@ -37,6 +37,13 @@ func isInternalTxnOp(op *kvpb.TxnOp) bool {
 	return isInternalGet(op.GetGet()) || isOp(op.GetWrite().GetGeneric())
 }
 
+// HasOps reports whether a batch or a Txn has an op, and so needs level.Collections.
+func HasOps(r *kvpb.Request) bool {
+	hasOp := func(op *kvpb.TxnOp) bool { return len(op.GetGet().GetOp()) > 0 || isOp(op.GetWrite().GetGeneric()) }
+	return slices.ContainsFunc(r.GetTxn().GetThenOps(), hasOp) || slices.ContainsFunc(r.GetTxn().GetElseOps(), hasOp) ||
+		slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return isOp(w.GetGeneric()) })
+}
+
 // addsNoData reports whether a write is a deletion, or an op that cannot make a collection grow (C24).
 func addsNoData(w write.Call) bool {
 	if generic := w.GetGeneric(); isOp(generic) {

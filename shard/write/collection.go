@@ -1,6 +1,8 @@
 package write
 
 import (
+	"fmt"
+
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -48,6 +50,15 @@ func ReplyOf(r *kvpb.Response) (collection.Reply, *kvpb.ErrorDetail) {
 func WrongType() *kvpb.ErrorDetail {
 	d := invalid("the key holds a collection, which has no value: use the Redis commands of its type, or Dump")
 	d.WrongType = true
+	return d
+}
+
+// ScanMetCollection ends a scan of values. Its client knows no types, and would take the collection for
+// an empty string (C23).
+func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
+	d := WrongType()
+	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+
+		"scan with with_types or keys_only, or upgrade the program that scans", key, t)
 	return d
 }
 

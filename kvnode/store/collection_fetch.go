@@ -1,0 +1,106 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// maxFetchBytes bounds the nodes of a FetchNodes beside the one that it names.
+const maxFetchBytes = 4 << 20
+
+// fetchNodes returns the head of a key, the node that a router lacks, and those that its op reads
+// next (C14). A miss thus costs the router one round trip at any depth.
+func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error) {
+	var fetched *kvpb.FetchNodesResponse
+	err := r.readKey(ask.Key, func(k *keyReader) error {
+		fetched = &kvpb.FetchNodesResponse{Head: &kvpb.GetResponse{}}
+		r.addShardState(fetched.Head)
+		if !k.exists {
+			return nil
+		}
+		r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true})
+		if k.record.Type == collection.String {
+			return nil
+		}
+		c := nodeCollector{from: k, wanted: ask.Number, limit: bound(ask.MaxBytes, maxFetchBytes)}
+		err := c.collect(ask.Op, r.at)
+		fetched.Nodes = c.nodes
+		return err
+	})
+	return &kvpb.Response{Answer: &kvpb.Response_FetchNodes{FetchNodes: fetched}}, err
+}
+
+// nodeCollector keeps the nodes that an op reads, from the wanted one on: the router has those before
+// it. If the op does not read that node, because the router's job has changed the collection, it
+// keeps the first ones.
+type nodeCollector struct {
+	from   *keyReader
+	wanted uint64 // zero for none
+	limit  int    // of bytes
+
+	nodes   []*kvpb.CollectionNode
+	bytes   int
+	reached bool // nodes begins with the wanted one
+}
+
+// errCollected ends an op whose further nodes would not fit.
+var errCollected = errors.New("enough nodes are collected")
+
+func (c *nodeCollector) collect(encoded []byte, at readTime) error {
+	c.reached = c.wanted == 0
+	if len(encoded) > 0 {
+		op, err := collection.ParseOp(encoded)
+		if err != nil {
+			return malformedOp{err}
+		}
+		if _, err := c.from.run(&op, c, at.leader); err != nil && !errors.Is(err, errCollected) {
+			return err
+		}
+	}
+	if c.reached {
+		return nil
+	}
+	return c.addWanted(at)
+}
+
+// Node implements collection.Nodes.
+func (c *nodeCollector) Node(number uint64) ([]byte, error) {
+	data, err := c.from.Node(number)
+	if err != nil {
+		return nil, err
+	}
+	node := &kvpb.CollectionNode{Number: number, Data: data}
+	switch {
+	case number == c.wanted && !c.reached:
+		c.nodes, c.bytes, c.reached = []*kvpb.CollectionNode{node}, 0, true
+	case c.bytes+len(data) <= c.limit:
+		c.nodes = append(c.nodes, node)
+		c.bytes += len(data)
+	case c.reached:
+		return nil, errCollected
+	}
+	return data, nil
+}
+
+// addWanted reads a node that the op has not read. The router may know it from an older head, so it
+// may be missing. It is left out only if the head shows that no write has overtaken this read.
+func (c *nodeCollector) addWanted(at readTime) error {
+	data, err := c.from.Node(c.wanted)
+	if err == nil {
+		c.nodes = append(c.nodes, &kvpb.CollectionNode{Number: c.wanted, Data: data})
+		return nil
+	}
+	if !errors.Is(err, errOvertaken) {
+		return err
+	}
+	again := *c.from
+	if err := again.readHead(at); err != nil {
+		return err
+	}
+	if again.record.Version != c.from.record.Version {
+		return err
+	}
+	return nil
+}

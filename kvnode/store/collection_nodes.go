@@ -1,0 +1,144 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// keyReader reads one key and the nodes of its collection, as they were at one moment (C7).
+//
+// A view is no snapshot: the applier may commit between two of its gets. An iterator is one, but
+// costs many gets, because it has the memtable sorted and passes the value cache by. So a reader
+// tries the view first. A write gives its version to the head and to each node that it changes, and
+// no number is used twice. A node that is not newer than the head thus belongs to it. At any other,
+// or at a missing one, the read starts over.
+type keyReader struct {
+	get lookup
+	key []byte
+	// limit is how many nodes may be read; zero means any number.
+	limit int
+
+	// Set by readHead.
+	record keys.Record
+	exists bool // the key has a record, and it has not expired
+	hash   partition.Hash
+	nodes  int // read so far
+}
+
+// lookup returns the value of an engine key, which the caller then owns.
+type lookup func(key []byte) (value []byte, ok bool, err error)
+
+var (
+	// errOvertaken says that a node does not belong to the head that was read.
+	errOvertaken = errors.New("it is missing, or newer than its collection")
+	// errLongRead says that a read needs more nodes than its limit.
+	errLongRead = errors.New("the read takes many nodes")
+)
+
+// shortReadNodes is the most that a read takes among gets: a few paths of a large collection.
+const shortReadNodes = 32
+
+// readKey calls read, several times if writes overtake it. Only the last call counts.
+func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
+	k := keyReader{get: lookupInView(r.read.View), key: key}
+	if !r.isPage() {
+		k.limit = shortReadNodes
+	}
+	for range 2 {
+		err := k.read(r.at, read)
+		if !errors.Is(err, errOvertaken) {
+			return err
+		}
+		r.store.metrics.collections.rereads.Inc()
+		if k.nodes > shortReadNodes { // it would be overtaken again
+			break
+		}
+	}
+	return k.readSnapshot(r.read.View, r.at, read)
+}
+
+// lookupInView uses GetMany, which has the value cache.
+func lookupInView(view engine.View) lookup {
+	return func(key []byte) (value []byte, ok bool, err error) {
+		err = view.GetMany([][]byte{key}, func(_ int, found []byte, exists bool) { value, ok = bytes.Clone(found), exists })
+		return value, ok, err
+	}
+}
+
+// readSnapshot reads from one iterator. Nothing can overtake it, so errOvertaken then means damage.
+func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
+	it, err := from.Iterate(nil, nil)
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	k.get = func(key []byte) ([]byte, bool, error) {
+		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
+			return nil, false, it.Err()
+		}
+		return bytes.Clone(it.Value()), true, nil
+	}
+	return k.read(at, read)
+}
+
+func (k *keyReader) read(at readTime, read func(*keyReader) error) error {
+	if err := k.readHead(at); err != nil {
+		return err
+	}
+	return read(k)
+}
+
+func (k *keyReader) readHead(at readTime) error {
+	*k = keyReader{get: k.get, key: k.key, limit: k.limit}
+	value, ok, err := k.get(keys.AppendData(nil, k.key))
+	if err != nil || !ok {
+		return err
+	}
+	if k.record, err = keys.ParseRecord(value); err != nil {
+		return err
+	}
+	if at.undecided(&k.record) {
+		return errUndecided
+	}
+	k.exists, k.hash = !k.record.Expired(at.shard), partition.Of(k.key)
+	return nil
+}
+
+// run runs an op without an effect. The op reads through nodes, which is k or wraps it.
+func (k *keyReader) run(op *collection.Op, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
+	if !k.exists {
+		return collection.Run(op, collection.Stored{Now: nowMs})
+	}
+	return collection.Run(op, collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs})
+}
+
+// Node implements collection.Nodes.
+func (k *keyReader) Node(number uint64) ([]byte, error) {
+	k.nodes++
+	if k.limit > 0 && k.nodes > k.limit {
+		return nil, errLongRead
+	}
+	key := keys.NodeKey(k.hash, k.record.Collection, number)
+	value, ok, err := k.get(key[:])
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		return nil, k.overtaken(number)
+	}
+	version, data, err := keys.ParseNode(value)
+	if err == nil && version > k.record.Version {
+		return nil, k.overtaken(number)
+	}
+	return data, err
+}
+
+func (k *keyReader) overtaken(number uint64) error {
+	return fmt.Errorf("node %d of collection %d: %w", number, k.record.Collection, errOvertaken)
+}

@@ -1,0 +1,137 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// Reads of collections take no log entry. They are confirmed and wait for locks like any get:
+//
+//	a Get with an op      a reader runs the op, and returns its reply (C7)
+//	a Fetch with ops      the same for each of its keys, for a read of one moment (txn_reads.go)
+//	a PinGet              the same on the snapshot of a cut (C22)
+//	FetchNodes            a reader returns nodes, and the router runs the op (C14)
+
+// readsCollection reports whether the request is for serveCollection.
+func (r *Request) readsCollection() bool {
+	switch call := r.Call.Call.(type) {
+	case *kvpb.Request_Get:
+		return len(call.Get.GetOp()) > 0
+	case *kvpb.Request_FetchNodes:
+		return true
+	}
+	return false
+}
+
+// checkOp refuses an op that a reader must not run. Only FetchNodes may name one that writes.
+func (h *replicaHandle) checkOp(encoded []byte, mayWrite bool) *kvpb.ErrorDetail {
+	if h.level.load() < level.Collections {
+		return h.ifLeading(aboveLevel(h, level.Collections))
+	}
+	if len(encoded) > 0 && !mayWrite && collection.CodeOf(encoded).Writes() {
+		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "%v writes, so it cannot be part of a get", collection.CodeOf(encoded))
+	}
+	return nil
+}
+
+// checkCollectionRead is checkRead for a request that readsCollection.
+func (h *replicaHandle) checkCollectionRead(r *Request) *kvpb.ErrorDetail {
+	key, op := r.Call.GetGet().GetKey(), r.Call.GetGet().GetOp()
+	fetch := r.Call.GetFetchNodes()
+	if fetch != nil {
+		key, op = fetch.Key, fetch.Op
+	}
+	if d := h.checkOp(op, fetch != nil); d != nil {
+		return d
+	}
+	return h.checkHash(key)
+}
+
+// serveCollection runs on a reader. A read that turns out to be long is queued again as a page, so
+// that it does not hold up the gets of its batch.
+func (r *Request) serveCollection() {
+	var err error
+	if fetch := r.Call.GetFetchNodes(); fetch != nil {
+		r.found, err = r.fetchNodes(fetch)
+	} else {
+		r.found, err = r.getWithOp(r.Call.GetGet())
+	}
+	if errors.Is(err, errLongRead) {
+		r.long = true
+		r.store.readers.jobs.post(r)
+		return
+	}
+	defer r.read.View.Release()
+	if err != nil {
+		r.found = r.failedRead(err)
+	}
+	finishReads([]*Request{r})
+}
+
+func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
+	got := &kvpb.GetResponse{}
+	err := r.readKey(get.Key, func(k *keyReader) error {
+		_, err := r.reply(k, get.Op, got)
+		return err
+	})
+	if longest := r.Call.LongestValue; longest != 0 && len(got.Value) > int(longest) {
+		got.Value = nil
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}, err
+}
+
+// malformedOp is why an op does not parse. It is the router's fault, not the store's.
+type malformedOp struct{ error }
+
+// reply runs an op that reads, and sets its reply in got. It returns the bytes that the op has visited.
+func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (visited int, err error) {
+	op, err := collection.ParseOp(encoded)
+	if err != nil {
+		return 0, malformedOp{err}
+	}
+	result, err := k.run(&op, k, r.at.leader)
+	if err != nil {
+		return 0, err
+	}
+	got.Reset()
+	if k.exists {
+		r.describe(&k.record, got)
+	}
+	got.IsReply, got.Value, got.Length = true, result.Reply, uint64(len(result.Reply))
+	return result.Visited, nil
+}
+
+// readPinGet runs on a reader. Like a page of the pin, it expires records by the pin's time.
+func (r *Request) readPinGet() {
+	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
+	r.at = readTime{shard: r.pin.timeMs, leader: r.pin.timeMs}
+	k := keyReader{key: get.Key}
+	err := k.readSnapshot(r.pin.snapshot, r.at, func(k *keyReader) error {
+		_, err := r.reply(k, get.Op, got)
+		return err
+	})
+	r.releaseView()
+	if err != nil {
+		r.respond(r.failedRead(err))
+		return
+	}
+	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got}})
+}
+
+// failedRead returns the response to a read that has ended with an error, or expiryPending.
+func (r *Request) failedRead(err error) *kvpb.Response {
+	switch {
+	case errors.Is(err, errUndecided):
+		return expiryPending
+	case errors.As(err, new(malformedOp)):
+		return kvpb.ErrorResponse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the op is not valid: %v", err))
+	}
+	if d := kvpb.DetailOf(err); d != nil {
+		d.Shard = uint64(r.shard())
+		return kvpb.ErrorResponse(d)
+	}
+	return kvpb.ErrorResponse(readFault(r, err))
+}

@@ -1,0 +1,74 @@
+package store
+
+import "github.com/miruvor/miruvor/proto/kvpb"
+
+// handleRequests hands requests to their replicas, or refuses them.
+func (w *worker) handleRequests(requests []*Request) {
+	if len(requests) == 0 {
+		return
+	}
+	now := w.store.config.Raft.Elapsed()
+	for _, r := range requests {
+		h := w.replicas[r.shard()]
+		if r.isOfCut() {
+			w.handleCutRequest(h, r, now)
+			continue
+		}
+		if d := w.admit(h, r, now); d != nil {
+			r.refuse(d)
+			continue
+		}
+		if r.isFeedPage() {
+			w.beginPage(h, r, now)
+			continue
+		}
+		if r.Call.GetWait() != nil {
+			w.beginWaitForKey(h, r, now)
+			continue
+		}
+		r.replica = h
+		h.inFlight.Add(r.bytes)
+		h.served.count(r.isRead())
+		if r.isRead() {
+			w.read(h, r)
+		} else {
+			h.raft.Propose(r.proposal)
+		}
+		w.touch(h)
+	}
+}
+
+func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
+	if h == nil {
+		return w.store.splitOrNoReplica(r.shard(), r.Call.GetTarget().GetEpoch())
+	}
+	if r.deadline > 0 && r.deadline <= now {
+		return refused(kvpb.Reason_REASON_DEADLINE, h.shard, "the deadline passed while the request waited for a worker of store %v", w.store.config.Store)
+	}
+	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
+		return d
+	}
+	if d := w.checkRoom(h, r); d != nil {
+		w.store.load.overloads.Add(1)
+		return d
+	}
+	if d := h.checkStamp(r); d != nil {
+		return d
+	}
+	if d := r.prepare(); d != nil {
+		return d
+	}
+	if r.isRead() {
+		return h.checkRead(r)
+	}
+	if d := h.checkHashes(&r.proposal.Command); d != nil {
+		return d
+	}
+	if d := h.checkLevel(&r.proposal.Command); d != nil {
+		return h.ifLeading(d)
+	}
+	if r.isStep() {
+		return w.admitStep(h, r)
+	}
+	return nil
+}
