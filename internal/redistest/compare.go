@@ -9,7 +9,10 @@ import (
 )
 
 // unordered lists the commands whose elements may come in any order.
-var unordered = []string{"keys", "scan"}
+var unordered = []string{
+	"keys", "scan",
+	"smembers", "spop", "srandmember", "sscan", "sinter", "sunion", "sdiff",
+}
 
 // Differ describes how two replies to a command differ. It returns "" if they are equal or
 // differ only as docs/reference/redis.md allows.
@@ -38,12 +41,25 @@ func Differ(args []string, redis, ours string) string {
 		if atMost(ours, redis) {
 			return ""
 		}
+	case "get", "mget":
+		if withoutCachedCounts(redis) == withoutCachedCounts(ours) {
+			return ""
+		}
 	case "randomkey":
 		if strings.HasPrefix(redis, "$") == strings.HasPrefix(ours, "$") && (redis == "$-1\r\n") == (ours == "$-1\r\n") {
 			return ""
 		}
 	}
 	return fmt.Sprintf("redis answers %.200q, this one %.200q", redis, ours)
+}
+
+// withoutCachedCounts removes the eight bytes of each HyperLogLog that PFCOUNT writes only in Redis.
+func withoutCachedCounts(answer string) string {
+	parts := strings.Split(answer, "\r\nHYLL\x01\x00\x00\x00")
+	for i := 1; i < len(parts); i++ {
+		parts[i] = parts[i][min(8, len(parts[i])):]
+	}
+	return strings.Join(parts, "HYLL")
 }
 
 func atMost(a, b string) bool {

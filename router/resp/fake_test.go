@@ -113,6 +113,7 @@ func readEach(s resp.Store, r *kvpb.Request, respond respondFunc) {
 func (s *fakeStore) do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
+	case r.GetFetchNodes() != nil: // only StartInternal lets it through
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
 	case r.GetTxn() != nil:

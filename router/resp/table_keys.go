@@ -11,6 +11,7 @@ type keySpec struct {
 	first, last, step int  // a negative last counts from the end
 	countAt           int  // the argument that says how many keys follow it
 	afterStreams      bool // the first half of what follows STREAMS
+	afterStore        bool // what follows the last STORE of SORT
 }
 
 var (
@@ -22,6 +23,7 @@ var (
 	allButLastKeys = keyRange(1, -2, 1)
 	keyPairs       = keyRange(1, -1, 2)
 	keyAndNumKeys  = keySpec{first: 1, last: 1, step: 1, countAt: 2}
+	keyAndStore    = keySpec{first: 1, last: 1, step: 1, afterStore: true}
 	streamKeys     = keySpec{afterStreams: true}
 )
 
@@ -29,7 +31,7 @@ func keyRange(first, last, step int) keySpec { return keySpec{first: first, last
 
 func numKeysAt(index int) keySpec { return keySpec{countAt: index} }
 
-func (k keySpec) movable() bool { return k.countAt > 0 || k.afterStreams }
+func (k keySpec) movable() bool { return k.countAt > 0 || k.afterStreams || k.afterStore }
 
 // countKeys counts the keys that become requests. Those of a script do not.
 func (c *command) countKeys(args [][]byte) int {
@@ -81,6 +83,10 @@ func (k keySpec) located(args [][]byte) [][]byte {
 	if k.afterStreams {
 		return keysAfterStreams(args)
 	}
+	if k.afterStore {
+		s, _ := parseSort(args, true)
+		return s.store
+	}
 	if k.countAt == 0 {
 		return nil
 	}
@@ -131,6 +137,11 @@ func (w *writer) keySpecs(c *command) {
 		w.spec("index", "index", k.countAt)
 		w.text("find_keys")
 		w.spec("keynum", "keynumidx", 0, "firstkey", 1, "keystep", 1)
+	case k.afterStore:
+		w.beginKeySpec(c)
+		w.spec("unknown")
+		w.text("find_keys")
+		w.spec("unknown")
 	case k.afterStreams:
 		w.beginKeySpec(c)
 		w.spec("keyword", "keyword", "STREAMS", "startfrom", -c.arity-3) // the shortest form ends with STREAMS key id

@@ -1,0 +1,58 @@
+package resp
+
+import "github.com/miruvor/miruvor/shard/collection"
+
+func planBitOp(p *planner, args [][]byte) reply {
+	operator, destination, sources := lower(args[1]), args[2], args[3:]
+	switch {
+	case operator == "not" && len(sources) > 1:
+		return fails("ERR BITOP NOT must be called with a single source key.")
+	case operator != "and" && operator != "or" && operator != "xor" && operator != "not":
+		return fails(errSyntax)
+	}
+	return p.compose(sources, args[2:3], func(k *composer) (collection.Value, error) {
+		var result []byte
+		held := k.job.held
+		for i, key := range sources {
+			k.job.releaseTo(held) // the previous value
+			value, _, err := k.get(key)
+			if err != nil {
+				return nullValue, err
+			}
+			result = append(result, make([]byte, max(0, len(value)-len(result)))...)
+			if i == 0 && operator != "not" {
+				copy(result, value)
+				continue
+			}
+			combineBits(operator, result, value)
+		}
+		if len(result) == 0 {
+			_, err := k.del(destination)
+			return intValue(0), err
+		}
+		return intValue(int64(len(result))), k.put(destination, result, false)
+	})
+}
+
+// combineBits changes result. A shorter value continues with zeros.
+func combineBits(operator string, result, value []byte) {
+	switch operator {
+	case "and":
+		for i, b := range value {
+			result[i] &= b
+		}
+		clear(result[len(value):])
+	case "or":
+		for i, b := range value {
+			result[i] |= b
+		}
+	case "xor":
+		for i, b := range value {
+			result[i] ^= b
+		}
+	case "not":
+		for i, b := range value {
+			result[i] = ^b
+		}
+	}
+}

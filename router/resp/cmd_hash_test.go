@@ -1,0 +1,89 @@
+package resp_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+)
+
+// formsOf draws one of the commands in forms, which semicolons or lines separate. A word that is a key of
+// choices is replaced by one of its own choices, and one that also ends in "..." by one to four of them.
+// Two single quotes are the empty string.
+func formsOf(forms string, choices map[string][]string) func(*rand.Rand) []string {
+	all := strings.FieldsFunc(forms, func(c rune) bool { return c == ';' || c == '\n' })
+	var expand func(r *rand.Rand, form string) []string
+	expand = func(r *rand.Rand, form string) (args []string) {
+		for word := range strings.FieldsSeq(form) {
+			name, repeated := strings.CutSuffix(word, "...")
+			from, times := choices[name], 1
+			if from == nil {
+				args = append(args, strings.ReplaceAll(word, "''", ""))
+				continue
+			}
+			if repeated {
+				times += r.IntN(4)
+			}
+			for range times {
+				args = append(args, expand(r, from[r.IntN(len(from))])...)
+			}
+		}
+		return args
+	}
+	return func(r *rand.Rand) []string { return expand(r, all[r.IntN(len(all))]) }
+}
+
+// Replies that are random are compared where the count leaves no choice.
+func TestHashCommandsMatchRedis(t *testing.T) {
+	keys := []string{"h1", "h2", "{t}h"}
+	matchRedis(t, keys, formsOf(`hset K PAIR...; hset K PAIR...; hset K PAIR...; hmset K PAIR...; hset K PAIR F; hmset K F
+		hsetnx K PAIR; hdel K F...; hget K F; hmget K F...; hexists K F; hstrlen K F; hlen K; hkeys K; hvals K; hgetall K
+		hincrby K F V; hincrby K F V; hincrbyfloat K F V; hincrbyfloat K F V
+		hrandfield K COUNT; hrandfield K COUNT WITHVALUES; hrandfield K 1 other; hrandfield nokey; hrandfield nokey -3
+		hscan K 0; hscan K 0 OPTION...; hscan K 0 type string; hscan K 0 match; hscan K x`, map[string][]string{
+		"K": keys, "PAIR": {"F V"},
+		"F":      {"a", "b", "c", "ab", "''", "10", "\x00\xff"},
+		"V":      {"1", "-7", "12", "0.5", "2.5e2", "007", "word", "''", "nan"},
+		"COUNT":  {"0", "100", "x"},
+		"OPTION": {"match a*", "MATCH ?", "count 1", "count 0", "count x", "other 1"},
+	}))
+}
+
+func TestHashIncrementsStayInRange(t *testing.T) {
+	c := dialNew(t, newFakeStore(), nil)
+	exchange(t, c, "hset h max 9223372036854775807 inf inf huge 1e4932", ":3")
+	for command, want := range map[string]string{
+		"hincrby h max 1":            "increment or decrement would overflow",
+		"hincrbyfloat h max inf":     "value is NaN or Infinity",
+		"hincrbyfloat h inf 1":       "increment would produce NaN or Infinity",
+		"hincrbyfloat h huge 1e4932": "increment would produce NaN or Infinity",
+		"hrandfield h -2000000":      "ask for fewer",
+	} {
+		if got := c.Do(strings.Fields(command)...); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, want) {
+			t.Errorf("%s: %q", command, got)
+		}
+	}
+}
+
+func TestHScanCursorWorksOnAnotherRouter(t *testing.T) {
+	store := newFakeStore()
+	first, second := dialNew(t, store, nil), dialNew(t, store, nil)
+	exchange(t, first, "hset h "+numbered("f", 1000), ":500")
+	fields, steps := map[string]int{}, 0
+	for cursor := "0"; cursor != "0" || steps == 0; steps++ {
+		words := strings.Fields(briefReplies(first.Do("hscan", "h", cursor, "count", "50", "match", "f*0")))
+		cursor = words[1]
+		for i := 3; i < len(words); i += 2 {
+			fields[words[i]]++
+		}
+		first, second = second, first
+	}
+	for i := 0; i < 1000; i += 10 {
+		if n := fields[fmt.Sprint("f", i)]; n != 1 {
+			t.Errorf("f%d was returned %d times", i, n)
+		}
+	}
+	if len(fields) != 100 || steps != 10 {
+		t.Errorf("%d fields in %d steps", len(fields), steps)
+	}
+}
