@@ -1,7 +1,9 @@
 package write
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -81,11 +83,16 @@ func CheckGet(get *kvpb.GetRequest) *kvpb.ErrorDetail {
 }
 
 func checkOp(encoded []byte) *kvpb.ErrorDetail {
-	if len(encoded) > collection.MaxOp {
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the operation has %d bytes, at most %d are allowed", len(encoded), collection.MaxOp)
-	}
 	_, err := collection.ParseOp(encoded)
-	return Refusal(err)
+	why, refused := errors.AsType[*collection.Refusal](err)
+	if !refused {
+		return Refusal(err)
+	}
+	text := strings.TrimPrefix(why.Text, "ERR ") // a Redis listener adds its own
+	if why.Reason == collection.TooLarge {
+		return Refusal(command.TooLargeError(text))
+	}
+	return invalid(text)
 }
 
 // ReadOf returns the command of a get.
