@@ -19,6 +19,7 @@ import (
 //	its position is ahead            a read round; if it is still ahead, it is not of this shard
 //	its position is lost or trimmed  HISTORY_GONE
 //	it is at the end                 it waits for a change, or for its time to pass
+//	it is near the end               it is answered from memory
 //	otherwise                        a reader reads it
 //
 // Any other page needs no read round: it can be late, but not wrong. It also does not wake the
@@ -47,9 +48,9 @@ type workerFeed struct {
 
 // pageState is what a request for a page carries through the store.
 type pageState struct {
-	untilMs   uint64      // the end of its wait, in the store's Elapsed
-	confirmed bool        // by a read round
-	history   fsm.History // for the reader: what the replica had applied while it led
+	untilMs   uint64       // the end of its wait, in the store's Elapsed
+	confirmed bool         // by a read round
+	history   *fsm.History // for the reader: what the replica had applied while it led
 }
 
 const (
@@ -100,8 +101,10 @@ func (w *worker) servePage(r *Request) {
 		r.refuseGone("has not reached the watch's position, so it has been rolled back")
 	case after.Version < history.Floor:
 		r.refuseTrimmed()
+	case history.HasRecent(after.Version):
+		r.finishPage(history.RecentPage(r.pageQuery()))
 	case after.Version < history.Version:
-		r.page.history = *history
+		r.page.history = history
 		h.view.Retain()
 		r.read.View = h.view
 		w.confirmed = append(w.confirmed, r)
@@ -228,13 +231,21 @@ func (w *worker) abandonPages() {
 // readFeedPage runs on a reader.
 func (r *Request) readFeedPage() {
 	defer r.read.View.Release()
+	r.finishPage(fsm.ReadPage(r.read.View, *r.page.history, r.pageQuery()))
+}
+
+func (r *Request) pageQuery() fsm.PageQuery {
 	row := r.replica.row
 	q := fsm.QueryOf(r.Call.GetFeedPage(), row.Generation)
 	if own := row.GetRange(); own != nil { // an inherited history also has the keys of other shards (S21)
 		q.Hashes.First = max(q.Hashes.First, partition.Hash(own.First))
 		q.Hashes.Last = min(q.Hashes.Last, partition.Hash(own.Last))
 	}
-	switch page, err := fsm.ReadPage(r.read.View, r.page.history, q); {
+	return q
+}
+
+func (r *Request) finishPage(page *kvpb.FeedPageResponse, err error) {
+	switch {
 	case errors.Is(err, fsm.ErrHistoryGone):
 		r.refuseTrimmed()
 	case err != nil:

@@ -16,7 +16,7 @@
 //	how far a session's clock may be off          kvnode/store/sessions.go
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
 //	when expired keys are reaped                  kvnode/store/expiry.go
-//	the history of changes; its pages             feed.go, feed_format.go; feed_page.go
+//	the history of changes; its pages             feed.go, feed_format.go; feed_page.go, feed_recent.go
 //	valid membership changes                      plan.go, configuration.go
 //	a split: its end; what a child inherits       split_end.go; split_inherit.go
 //	its copy; the writes during the copy          split_copy.go; split_track.go

@@ -47,6 +47,8 @@ type History struct {
 	Floor, Version uint64
 	// The sums of the changes that were ever recorded, and of those that were trimmed.
 	recordedBytes, trimmedBytes uint64
+
+	recent recent
 }
 
 // Bytes is the size of the stored changes.
@@ -67,7 +69,7 @@ func (h *History) TrimLimit() uint64 {
 const (
 	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
 	// the tail for almost every entry, so a larger one would cost it more than followers save.
-	fullTailBytes = 1 << 10
+	fullTailBytes = 512
 	// maxRecordBytes is the size at which a record ends within an entry.
 	maxRecordBytes = 64 << 10
 )
@@ -78,13 +80,21 @@ func (m *Machine) record(writes []write) {
 	f := &m.feed
 	version := m.state.Version() - uint64(len(writes))
 	limit := fullTailBytes
+	leads := m.state.LastLeader.Leader == m.peer
+	if !leads {
+		f.recent = recent{}
+	}
 	for i := range writes {
 		if len(f.tail.changes) == 0 || len(f.tail.changes) >= limit || f.tail.last != version {
 			f.beginRecord(version + 1)
 		}
 		limit = maxRecordBytes
 		version++
+		before := len(f.tail.changes)
 		f.add(&writes[i], version, m.state.Time)
+		if leads {
+			f.recent.add(f.tail.changes[before:], version)
+		}
 	}
 }
 
@@ -93,7 +103,7 @@ func (f *feed) beginRecord(first uint64) {
 		f.closed = f.tail.appendTo(f.closed)
 		f.closedEnds = append(f.closedEnds, len(f.closed))
 	}
-	f.tail = historyRecord{first: first, changes: reuse(f.tail.changes, 2*fullTailBytes)}
+	f.tail = historyRecord{first: first, changes: reuse(f.tail.changes, 4*fullTailBytes)}
 	f.Next++
 }
 
@@ -126,6 +136,7 @@ func (m *Machine) setRecording(on bool) {
 		return
 	}
 	f.Recording = on
+	f.recent = recent{}
 	f.Floor = m.state.Version()
 	f.Version = f.Floor
 	f.boundsChanged = true
@@ -195,7 +206,7 @@ func (m *Machine) flushFeed(b engine.Batch) {
 	if f.boundsChanged {
 		b.Put(space, keys.HistoryBounds, f.encodeBounds())
 	}
-	f.closed = reuse(f.closed, 8*fullTailBytes)
+	f.closed = reuse(f.closed, 16*fullTailBytes)
 	f.closedEnds = f.closedEnds[:0]
 	f.trimmed = 0
 	f.tailChanged, f.boundsChanged = false, false

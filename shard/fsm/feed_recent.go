@@ -1,0 +1,56 @@
+package fsm
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// recentBytes is the size of each of the two buffers of recent.
+const recentBytes = 8 << 10
+
+// recent is a leader's copy of its newest changes. Routers that keep up ask for no others, so
+// their pages need neither the engine nor a reader.
+//
+// The versions are consecutive from the start of older to the end of newer. A buffer is only
+// appended to and never reused, so a copy of recent stays valid while the machine goes on.
+type recent struct {
+	older, newer historyRecord
+}
+
+// add appends an encoded change.
+func (r *recent) add(change []byte, version uint64) {
+	if r.newer.last != version-1 {
+		*r = recent{}
+	}
+	if len(r.newer.changes)+len(change) > cap(r.newer.changes) {
+		r.older = r.newer
+		r.newer = historyRecord{first: version, changes: make([]byte, 0, recentBytes)}
+	}
+	r.newer.changes = append(r.newer.changes, change...)
+	r.newer.last = version
+}
+
+// HasRecent reports whether there are changes after a version, and RecentPage has them all.
+func (h *History) HasRecent(after uint64) bool {
+	oldest := &h.recent.older
+	if len(oldest.changes) == 0 {
+		oldest = &h.recent.newer
+	}
+	return h.Recording && h.recent.newer.last == h.Version && max(h.Floor+1, oldest.first) <= after+1 && after < h.Version
+}
+
+// RecentPage is ReadPage for a query for which HasRecent holds. It takes microseconds.
+func (h *History) RecentPage(q PageQuery) (*kvpb.FeedPageResponse, error) {
+	var page keys.Page
+	reached := q.After
+	for _, r := range [...]*historyRecord{&h.recent.older, &h.recent.newer} {
+		if r.last <= q.After || len(page.Bytes) >= q.MaxBytes {
+			continue
+		}
+		var err error
+		if reached, err = copyChanges(&page, r, &q, h.Version); err != nil {
+			return nil, err
+		}
+	}
+	return &kvpb.FeedPageResponse{Changes: page.Bytes, Reached: &kvpb.FeedPosition{Generation: q.Generation, Version: reached}, Hint: h.Next - 1}, nil
+}
