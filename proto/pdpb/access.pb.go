@@ -449,8 +449,10 @@ type Quota struct {
 	RequestsPerSecond uint64                 `protobuf:"varint,1,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	BytesPerSecond    uint64                 `protobuf:"varint,2,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	Keys              uint64                 `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Watches that are open at once.
+	Watches       uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Quota) Reset() {
@@ -500,6 +502,13 @@ func (x *Quota) GetBytesPerSecond() uint64 {
 func (x *Quota) GetKeys() uint64 {
 	if x != nil {
 		return x.Keys
+	}
+	return 0
+}
+
+func (x *Quota) GetWatches() uint64 {
+	if x != nil {
+		return x.Watches
 	}
 	return 0
 }
@@ -1050,11 +1059,12 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\achannel\x18\x03 \x01(\bR\achannel\x12\x12\n" +
 	"\x04read\x18\x04 \x01(\bR\x04read\x12\x14\n" +
 	"\x05write\x18\x05 \x01(\bR\x05write\x12\x14\n" +
-	"\x05admin\x18\x06 \x01(\bR\x05admin\"u\n" +
+	"\x05admin\x18\x06 \x01(\bR\x05admin\"\x8f\x01\n" +
 	"\x05Quota\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x04R\x11requestsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x12\n" +
-	"\x04keys\x18\x03 \x01(\x04R\x04keys\"\x12\n" +
+	"\x04keys\x18\x03 \x01(\x04R\x04keys\x12\x18\n" +
+	"\awatches\x18\x04 \x01(\x04R\awatches\"\x12\n" +
 	"\x10GetAccessRequest\"H\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\x15\n" +

@@ -480,6 +480,11 @@ func (m *Quota) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Watches != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Watches))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Keys != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Keys))
 		i--
@@ -1163,6 +1168,9 @@ func (m *Quota) SizeVT() (n int) {
 	}
 	if m.Keys != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Keys))
+	}
+	if m.Watches != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Watches))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2498,6 +2506,25 @@ func (m *Quota) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Keys |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Watches", wireType)
+			}
+			m.Watches = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Watches |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -17,6 +17,7 @@ type account struct {
 	owner           string // for messages
 	requests, bytes *bucket
 	keys            *keyQuota
+	watches         uint64       // over all routers; zero is no limit
 	auditedAt       atomic.Int64 // Unix time of the last refusal; each second has one audit line
 }
 
@@ -24,7 +25,7 @@ type account struct {
 func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
 	accounts := map[string]*account{}
 	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
-		a, old := &account{owner: owner}, previous[name]
+		a, old := &account{owner: owner, watches: q.Watches}, previous[name]
 		if old == nil {
 			old = &account{}
 		}
@@ -50,9 +51,10 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 	return accounts
 }
 
+// accountsFor returns the accounts that requests are charged to.
 func (s *state) accountsFor(names ...string) (found []*account) {
 	for _, name := range names {
-		if a := s.accounts[name]; a != nil {
+		if a := s.accounts[name]; a != nil && (a.requests != nil || a.bytes != nil || a.keys != nil) {
 			found = append(found, a)
 		}
 	}

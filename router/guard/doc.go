@@ -18,6 +18,7 @@
 //	how long logins are remembered                  logins.go
 //	the cost of password hashes; how many may wait  internal/access/secret.go; authenticator.go there
 //	quotas of requests and bytes; of keys           rates.go; keys.go
+//	the quota of watches                            watch_quota.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
 //	which keys a client is told of                readable.go

@@ -32,7 +32,8 @@ type Guard struct {
 	replacing sync.Mutex // held while state is replaced
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
-	routers   atomic.Int64              // that share the rates
+	routers   atomic.Int64              // that share the rates and the watches
+	watches   openWatches
 }
 
 // state is a policy and what follows from it.
@@ -51,6 +52,7 @@ const (
 	causeRights      = "rights"
 	causeRate        = "rate_quota"
 	causeKeys        = "key_quota"
+	causeWatches     = "watch_quota"
 )
 
 // New returns a Guard that refuses everything until Enforce gives it a policy.
@@ -59,11 +61,12 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 	g.refusals = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_access_refusals_total", Help: "Requests refused for their credentials, rights or quotas, by cause.",
 	}, []string{"cause"})
-	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys} {
+	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys, causeWatches} {
 		g.refusals.WithLabelValues(cause)
 	}
 	g.state.Store(&state{replaced: make(chan struct{})})
 	g.routers.Store(1)
+	g.watches.counts = map[string]uint64{}
 	return g
 }
 

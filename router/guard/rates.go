@@ -54,7 +54,7 @@ func (b *bucket) spend(now time.Duration, amount int64) {
 	}
 }
 
-// ShareAmong sets the number of routers. Each allows an equal part of every rate.
+// ShareAmong sets the number of routers. Each allows an equal part of every rate and of the watches.
 func (g *Guard) ShareAmong(routers int) { g.routers.Store(int64(max(1, routers))) }
 
 func (g *Guard) uptime() time.Duration { return g.now().Sub(g.born) }

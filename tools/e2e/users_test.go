@@ -82,7 +82,7 @@ func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {
 	c.expect("role remove shop", 6, "in use")
 	c.expect("role grant shop read", 2, "--all")
 
-	c.run("quota set ann --bytes 1MiB", "quota set ann --keys 900")
+	c.run("quota set ann --bytes 1MiB", "quota set ann --watches 77", "quota set ann --keys 900")
 	c.save("users", "auth export")
 	c.run("role revoke shop write shop/", "quota set ann --bytes 0")
 	c.expect("kv put shop/1 apple"+asAnn, 3, "write")
@@ -90,6 +90,7 @@ func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {
 	c.run("token revoke ann ci")
 	c.expect("kv put shop/1 apple"+asAnn, 0, "")
 	c.expect("quota ls", 0, "1.0 MiB")
+	c.expect("quota ls", 0, "77")
 	c.expect("kv get shop/1"+asToken, 3, "authentication failed")
 	secrets = append(secrets, c.save("ann", "user passwd --generate-password"+asAnn))
 
