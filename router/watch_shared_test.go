@@ -26,7 +26,7 @@ func TestWatchesBehaveAlikeOnASharedStream(t *testing.T) {
 		"selection": TestAWatchGetsTheChangesOfItsKeysOnly, "token": TestATokenResumesAtAnotherRouter,
 		"state": TestTheStateAndTheChangesAddUpWhileKeysAreWritten, "large value": TestALargeValueIsSentUnlessItWasReplaced,
 		"refusals": TestBadWatchesAreRefusedWithTheRemedy, "revocation": TestAWatchEndsWhenItsRightIsRevoked,
-		"split": TestAWatchFollowsAParentThatReturnsAndSplitsAgain,
+		"split": TestAWatchFollowsAParentThatReturnsAndSplitsAgain, "quota": TestAUserAtItsQuotaLeavesWatchesForOthers,
 	} {
 		t.Run(name, test)
 	}

@@ -300,6 +300,32 @@ func TestAWatchEndsWhenItsRightIsRevoked(t *testing.T) {
 	}
 }
 
+func TestAUserAtItsQuotaLeavesWatchesForOthers(t *testing.T) {
+	policy, as := &pdpb.AccessPolicy{Revision: 1, Enabled: true}, map[string]context.Context{}
+	for _, name := range []string{"ann", "bob"} {
+		token, secret := access.NewToken("ci")
+		user := &pdpb.User{Name: name, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true}}, Quota: &pdpb.Quota{Watches: 2}}
+		policy.Users = append(policy.Users, user)
+		as[name] = metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token)
+	}
+	h := &fixture{Cluster: routertest.New(t, 3, 1)}
+	h.serve(t, router.Config{Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, policy}, MaxWatches: 3})
+	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
+	begin := func(name string) *watching { return h.beginWatch(as[name], t, &kvpb.WatchRequest{}) }
+
+	first := begin("ann")
+	first.awaitToken()
+	begin("ann").awaitToken()
+	begin("ann").wantEnd(kvpb.Reason_REASON_BUSY, "user ann has reached its quota of 2 watches")
+	begin("bob").awaitToken()
+	for range 2 { // a refusal uses none of the quota
+		begin("bob").wantEnd(kvpb.Reason_REASON_BUSY, "--max-watches")
+	}
+	first.cancel()
+	waittest.Until(t, "the watch has ended", func() bool { return h.metric(t, "miruvor_router_watches") == 2 })
+	begin("ann").awaitToken()
+}
+
 func TestTheClientYieldsEachChangeOnceAcrossRouters(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	other := &fixture{Cluster: h.Cluster}

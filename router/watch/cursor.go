@@ -35,6 +35,7 @@ type cursor struct {
 	matches     []*watch
 	round       uint64 // of the hub's tokens
 	passedBytes int64  // in that round
+	pace        pace
 }
 
 const (
@@ -74,6 +75,9 @@ func (c *cursor) run() {
 			continue
 		}
 		after, hint = got.Reached, got.Hint
+		if d := c.pace.pauseAfter(len(got.Changes), c.hub.pageBytes(), time.Now()); d > 0 {
+			pause(c.ctx, d)
+		}
 	}
 }
 
@@ -112,6 +116,7 @@ func (c *cursor) distribute(p *page) *kvpb.ErrorDetail {
 		if len(c.matches) == 0 {
 			continue
 		}
+		c.pace.wanted = true
 		at, hash := position{p.reached.generation, rest.Version}, partition.Of(change.Key)
 		var whole, bare *event
 		for _, w := range c.matches {

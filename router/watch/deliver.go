@@ -53,10 +53,11 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	if err != nil {
 		return err
 	}
-	m := &w.message
+	m := messages.Get().(*kvpb.WatchResponse)
 	defer func() {
 		clear(m.Changes)
-		m.Changes = m.Changes[:0]
+		m.Changes, m.ResumeToken = m.Changes[:0], nil
+		messages.Put(m)
 	}()
 	reads, d := w.fill(m, events)
 	if d == nil {

@@ -17,6 +17,7 @@
 //	queues; catching up; when a token is sent     watch.go, parts.go
 //	messages, their memory; large values          deliver.go; event.go
 //	following a shard; the pages that are kept    cursor.go; ring.go
+//	how often a cursor asks for a page            pace.go
 //	many watches on one stream                    shared.go, shared_member.go, shared_batch.go
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go

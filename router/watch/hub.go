@@ -197,10 +197,13 @@ const (
 	busyPause = 50 * time.Millisecond
 )
 
+// pageBytes is the size at which a page is full.
+func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), maxPageBytes) }
+
 // fetch asks for a page of the hashes. It tries for Config.Timeout.
 func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
 	r.Range = &metapb.HashRange{First: uint32(hashes.First), Last: uint32(hashes.Last)}
-	r.MaxBytes = uint32(min(max(h.ringShare()/4, minPageBytes), maxPageBytes))
+	r.MaxBytes = uint32(h.pageBytes())
 	deadline := time.Now().Add(h.config.Timeout)
 	responses := make(chan *kvpb.Response, 1)
 	for {

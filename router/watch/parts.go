@@ -43,17 +43,20 @@ func (p *part) reached() position {
 // cut divides the parts at the bounds of ranges, which cover them. It calls each, with the index of
 // its range, for every new part. No part may be bound.
 func cut(parts []*part, ranges []partition.Range, each func(*part, int)) []*part {
-	var pieces []*part
+	// The pieces lie side by side, because each token reads them all.
+	room := make([]part, 0, len(parts)+len(ranges)-1)
+	pieces := make([]*part, 0, cap(room))
 	at := 0
 	for _, p := range parts {
 		for at < len(ranges) && ranges[at].Last < p.hashes.First {
 			at++
 		}
 		for i := at; i < len(ranges) && overlaps(ranges[i], p.hashes); i++ {
-			piece := *p
+			room = append(room, *p)
+			piece := &room[len(room)-1]
 			piece.hashes = intersection(p.hashes, ranges[i])
-			each(&piece, i)
-			pieces = append(pieces, &piece)
+			each(piece, i)
+			pieces = append(pieces, piece)
 		}
 	}
 	return pieces
@@ -117,11 +120,19 @@ func (w *watch) partsIn(hashes partition.Range) []*part {
 	return w.parts[first:end]
 }
 
+// partAt is partsIn for one hash. Shards are mostly of one size, so it guesses before it searches.
+func (w *watch) partAt(hash partition.Hash) []*part {
+	if i := uint64(hash) * uint64(len(w.parts)) >> 32; len(w.parts) > 0 && w.parts[i].hashes.Contains(hash) {
+		return w.parts[i : i+1]
+	}
+	return w.partsIn(partition.Range{First: hash, Last: hash})
+}
+
 // offer queues a selected change, if its part is live at this cursor and has yet to see it.
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range w.partsIn(partition.Range{First: hash, Last: hash}) {
+	for _, p := range w.partAt(hash) {
 		switch {
 		case p.cursor != c || !p.live || at.version <= p.version:
 		case w.queuedBytes >= maxQueueBytes:

@@ -98,10 +98,13 @@ func (m *member) park() {
 	}
 }
 
-func (m *member) wake() {
-	if m.state.Swap(notified) == parked {
+// wake reports whether the member was parked, so that no goroutine waits for the notification.
+func (m *member) wake() bool {
+	wasParked := m.state.Swap(notified) == parked
+	if wasParked {
 		m.stream.schedule(m)
 	}
+	return wasParked
 }
 
 func (m *member) end(err error) {

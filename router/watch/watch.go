@@ -41,6 +41,7 @@ type watch struct {
 	behind      int     // parts that are not live
 	unbound     bool    // some part has no cursor
 	queue       []*event
+	firstRoom   [2]*event // of queue and spare, which mostly have one event
 	queuedBytes int
 	tokenDue    bool
 	err         error // ends it
@@ -54,12 +55,11 @@ type watch struct {
 	checksum uint32
 	turn     int
 	spare    []*event
-	message  kvpb.WatchResponse
 	// ignoreContext stops the end of ctx from failing the watch.
 	ignoreContext func() bool
+	releaseQuota  func()
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
-	tokenBuffer             []byte
 	lastToken               time.Time
 	tokenTimer              *time.Timer // runs while changes were sent after the last token
 	tokenTimerRuns          bool
@@ -96,16 +96,23 @@ func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, m *memb
 	if d != nil {
 		return nil, d
 	}
-	w := &watch{
-		hub: h, selection: selected, keysOnly: r.KeysOnly, wake: make(chan struct{}, 1), member: m, tokenDue: true,
-		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
-	}
-	w.reading = w.caller.Reading("watch", selected.span)
+	w := h.newWatch(ctx, selected, sink, m)
+	w.keysOnly = r.KeysOnly
 	if d := w.admit(r); d != nil {
 		return nil, d
 	}
 	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
 	return w, nil
+}
+
+func (h *Hub) newWatch(ctx context.Context, selected selection, sink Sink, m *member) *watch {
+	w := &watch{
+		hub: h, selection: selected, wake: make(chan struct{}, 1), member: m, tokenDue: true,
+		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
+	}
+	w.queue, w.spare = w.firstRoom[:0:1], w.firstRoom[1:1]
+	w.reading = w.caller.Reading("watch", selected.span)
+	return w
 }
 
 func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
@@ -121,10 +128,14 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 		return d
 	}
 	w.cluster = table.Cluster
-	switch {
-	case w.hub.index.add(w, c.MaxWatches):
+	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
+		return d
+	}
+	if w.hub.index.add(w, c.MaxWatches) {
 		return nil
-	case w.hub.index.len() < c.MaxWatches:
+	}
+	w.releaseQuota()
+	if w.hub.index.len() < c.MaxWatches {
 		return shuttingDown()
 	}
 	return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router has %d watches, its maximum: close some, ask another router, or raise --max-watches", c.MaxWatches)
@@ -137,6 +148,7 @@ func (w *watch) close(err error) error {
 		err = w.ctx.Err()
 	}
 	w.hub.metrics.end(err)
+	w.releaseQuota()
 	w.hub.index.remove(w)
 	if w.tokenTimer != nil {
 		w.tokenTimer.Stop()
@@ -165,8 +177,8 @@ func (w *watch) turns() error {
 type delivery struct {
 	at     time.Time
 	events []*event
-	token  []byte
-	ending error // follows them
+	token  *[]byte // from tokenBuffers; nil if none is due
+	ending error   // follows them
 }
 
 // flush sends what is queued, and a token if one is due.
@@ -207,11 +219,16 @@ func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 }
 
 func (w *watch) deliver(due delivery) error {
-	if len(due.events) > 0 || due.token != nil {
-		if err := w.sendEvents(due.events, due.token); err != nil {
+	var token []byte
+	if due.token != nil {
+		token = *due.token
+		defer tokenBuffers.Put(due.token)
+	}
+	if len(due.events) > 0 || token != nil {
+		if err := w.sendEvents(due.events, token); err != nil {
 			return err
 		}
-		w.scheduleToken(due.token != nil, due.at)
+		w.scheduleToken(token != nil, due.at)
 	}
 	clear(due.events)
 	w.spare = due.events[:0]
@@ -226,14 +243,22 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
 
-// token overwrites the previous one. It needs mu.
-func (w *watch) token() []byte {
-	b := beginToken(w.tokenBuffer, w.cluster, w.checksum, len(w.parts))
+// Watches borrow the memory of a token and of a message while they send. That of their own would
+// be cold, and a change may go to thousands.
+var (
+	tokenBuffers = sync.Pool{New: func() any { return new([]byte) }}
+	messages     = sync.Pool{New: func() any { return new(kvpb.WatchResponse) }}
+)
+
+// token needs mu.
+func (w *watch) token() *[]byte {
+	buffer := tokenBuffers.Get().(*[]byte)
+	b := beginToken(*buffer, w.cluster, w.checksum, len(w.parts))
 	for _, p := range w.parts {
 		b = appendMark(b, mark{p.hashes, p.reached()})
 	}
-	w.tokenBuffer = endToken(b)
-	return w.tokenBuffer
+	*buffer = endToken(b)
+	return buffer
 }
 
 // scheduleToken makes sure that a token follows the changes just sent, unless they had one.
@@ -277,11 +302,11 @@ func (w *watch) failure() error {
 
 // notify asks for another turn.
 func (w *watch) notify() {
+	if w.member != nil && w.member.wake() {
+		return
+	}
 	select {
 	case w.wake <- struct{}{}:
 	default:
-	}
-	if w.member != nil {
-		w.member.wake()
 	}
 }
