@@ -50,8 +50,7 @@ func (h *replicaHandle) checkCollectionRead(r *Request) *kvpb.ErrorDetail {
 	return h.checkHash(key)
 }
 
-// serveCollection runs on a reader. A read that turns out to be long is queued again as a page, so
-// that it does not hold up the gets of its batch.
+// serveCollection runs on a reader.
 func (r *Request) serveCollection() {
 	var err error
 	if fetch := r.Call.GetFetchNodes(); fetch != nil {
@@ -59,9 +58,14 @@ func (r *Request) serveCollection() {
 	} else {
 		r.found, err = r.getWithOp(r.Call.GetGet())
 	}
-	if errors.Is(err, errLongRead) {
-		r.long = true
-		r.store.readers.jobs.post(r)
+	r.finishRead(err)
+}
+
+// finishRead responds with r.found or the error, or has the read start over with more weight.
+func (r *Request) finishRead(err error) {
+	if errors.Is(err, errHeavier) {
+		r.found = nil
+		r.requeue()
 		return
 	}
 	defer r.read.View.Release()
@@ -108,7 +112,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (vi
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
 	r.at = readTime{shard: r.pin.timeMs, leader: r.pin.timeMs}
-	k := keyReader{key: get.Key}
+	k := keyReader{key: get.Key, weight: heavyRead} // routers send only Dump, whose piece is small
 	err := k.readSnapshot(r.pin.snapshot, r.at, func(k *keyReader) error {
 		_, err := r.reply(k, get.Op, got)
 		return err

@@ -111,6 +111,29 @@ func TestALongOpLetsTheGetsOfItsBatchPass(t *testing.T) {
 	}
 }
 
+func TestOnlyTheHeavyReaderRunsAnOpThatHoldsMuchMemory(t *testing.T) {
+	x := newCollectionRig(t)
+	for range 12 {
+		x.must(opCall("l", collection.RPush, strings.Repeat("v", 1<<20)))
+	}
+	search := collection.Op{Code: collection.LPos, Ints: []int64{1, 0}, Args: [][]byte{[]byte(strings.Repeat("v", 1<<20-1) + "w")}}
+	fetch := fetchCall("l")
+	fetch.GetFetch().Ops = [][]byte{collection.AppendOp(nil, &search)}
+	alone, atOneMoment := x.submit(write.OpRead([]byte("l"), fetch.GetFetch().Ops[0])), x.submit(fetch)
+	for x.driver.Work(0) {
+	}
+	for batch := x.readers.nextBatch(nil); len(batch) > 0; batch = x.readers.nextBatch(nil) {
+		x.readers.serve(batch)
+	}
+	if alone.Response != nil || atOneMoment.Response != nil {
+		t.Fatalf("the other readers answered %v and %v", alone.Response, atOneMoment.Response)
+	}
+	x.settle()
+	if replyIn(t, alone.Response).Kind != collection.KindNull || !atOneMoment.GetFetch().GetRecords()[0].IsReply {
+		t.Errorf("got %v and %v", alone.Response, atOneMoment.Response)
+	}
+}
+
 // overtakenView lets writes in between the gets of a reader.
 type overtakenView struct {
 	engine.View

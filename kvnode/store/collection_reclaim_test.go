@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -110,6 +111,31 @@ func (c *cluster) awaitNoGarbage(shard uint64) {
 				return stored(c.t, view, keys.Garbage) == 0
 			})
 		})
+	}
+}
+
+func TestASnapshotCarriesCollectionsWhoseStaleReadsTheFollowerServes(t *testing.T) {
+	c := newClusterWith(t, 1, func(c *cluster) {
+		c.retain = keepLittle
+		c.config = func(config *Config) { config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest } }
+	})
+	c.reachCollections()
+	c.ask(1, fillCall("gone", 500, "a"))
+	away, e := c.leaveBehind()
+	c.ask(1, fillCall("h", 500, "b"))
+	c.ask(1, deleteCall("gone"))
+	c.start(away, e)
+	c.caughtUp(away)
+	c.awaitNoGarbage(1)
+	read := opCall("h", collection.HVals)
+	read.GetGet().Stale = &kvpb.Stale{MaxAgeMs: 600_000}
+	var got *kvpb.Response
+	c.eventually("the follower answers", func() bool {
+		got = c.call(away, 1, read)
+		return got.GetGet().GetFound()
+	})
+	if values := letters(replyIn(t, got)); values != "b500" {
+		t.Errorf("got %s", values)
 	}
 }
 

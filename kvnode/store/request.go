@@ -37,7 +37,7 @@ type Request struct {
 	pin     *pin      // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
-	long     bool // it reads many nodes of a collection
+	weight   readWeight // of a read of a collection
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -73,11 +73,14 @@ func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
 // isPage reports whether the read may take as long as many gets.
 func (r *Request) isPage() bool {
+	if r.page != nil || r.pin != nil || r.weight != lightRead {
+		return true
+	}
 	if r.txnRead != nil {
 		fetch := r.Call.GetFetch()
-		return len(fetch.GetKeys()) > maxReadBatch || len(fetch.GetOps()) > 0
+		return len(fetch.GetKeys()) > maxReadBatch || len(fetch.GetOps()) > firstMultiGet
 	}
-	return r.page != nil || r.pin != nil || r.long || request.KindOf(r.Call) == request.ScanPage
+	return request.KindOf(r.Call) == request.ScanPage
 }
 
 // prepare turns the call into what the replica takes.

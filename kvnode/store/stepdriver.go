@@ -32,7 +32,8 @@ func (h StepDriver) Record() bool {
 
 // Read steps a reader.
 func (h StepDriver) Read() bool {
-	return runIfSignaled(h.s.readers.jobs.signal, func() { h.s.readers.serve(h.s.readers.nextBatch(nil)) })
+	step := func(p *readers) bool { return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil)) }) }
+	return step(h.s.readers) || step(h.s.heavyReader)
 }
 
 // Copy steps the copier.

@@ -44,22 +44,22 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 
 // serveTxnRead runs on a reader.
 func (r *Request) serveTxnRead() {
-	defer r.read.View.Release()
+	var err error
 	if list := r.Call.GetOpenTxns(); list != nil {
 		r.found = listResponse(r.txnRead.locks.List(r.shard(), r.at.leader, list))
 	} else {
-		r.found = r.fetch(r.Call.GetFetch())
+		r.found, err = r.fetch(r.Call.GetFetch())
 	}
-	finishReads([]*Request{r})
+	r.finishRead(err)
 }
 
 func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}}
 }
 
-// fetch reads keys with their stamps (X12), or returns expiryPending. The keys are not read at one
-// moment: the stamps tell the router whether any has changed since the version.
-func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
+// fetch reads keys with their stamps (X12). The keys are not read at one moment: the stamps
+// tell the router whether any has changed since the version.
+func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
 	f.stamps = make([]uint64, len(ask.Keys))
@@ -67,7 +67,7 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
 		first += f.readNext(ask, first)
 	}
 	if f.err != nil {
-		return r.failedRead(f.err)
+		return nil, f.err
 	}
 	response := &kvpb.FetchResponse{Records: make([]*kvpb.GetResponse, len(ask.Keys)), Stamps: f.stamps, Version: r.txnRead.version}
 	for i := range f.records {
@@ -76,7 +76,7 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) *kvpb.Response {
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
 	}
-	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: response}}
+	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: response}}, nil
 }
 
 // fetcher collects the records of a Fetch.
