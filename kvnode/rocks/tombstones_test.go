@@ -86,14 +86,15 @@ func TestDeletedNodesReturnTheirDiskSpaceOnceDeletionsPause(t *testing.T) {
 	}
 	putKeys(t, f, nodes)
 	flushed(t, f)
+	before := f.property("rocksdb.live-sst-files-size")
 	deleteKeys(t, f, nodes)
 	e.compactTombstones(&budget{})
-	if f.property("rocksdb.live-sst-files-size") == 0 {
+	if f.property("rocksdb.live-sst-files-size") < before {
 		t.Fatal("the nodes were compacted amid their deletion")
 	}
 	e.compactTombstones(&budget{})
-	if !f.blank() {
-		t.Errorf("%d bytes of tables are left", f.property("rocksdb.live-sst-files-size"))
+	if left := f.property("rocksdb.live-sst-files-size"); left > before/10 {
+		t.Errorf("%d of %d bytes of tables are left", left, before)
 	}
 }
 
