@@ -69,8 +69,12 @@ func (z zset) removeRanks(r ranks) {
 	if r.len() <= size-r.len() {
 		removed := z.scoreKeys(size+r.from, size+r.to)
 		z.tree.Remove(size+r.from, size+r.to)
+		for i, key := range removed {
+			removed[i] = nameKey(byName, memberInKey(key))
+		}
+		slices.SortFunc(removed, bytes.Compare) // neighbours share their path, which stays in the CPU's cache
 		for _, key := range removed {
-			z.tree.Delete(nameKey(byName, memberInKey(key)))
+			z.tree.Delete(key)
 		}
 		return
 	}
