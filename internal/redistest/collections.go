@@ -3,13 +3,15 @@ package redistest
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // ThreeWays draws n commands, among them some that work on any key. It returns steps that run them
-// from an empty database three times: one by one, in transactions, and in scripts.
-func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string) (steps []Step) {
+// from an empty database three times: one by one, in transactions, and in scripts. The scripts leave
+// out the commands notInScripts.
+func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string, notInScripts ...string) (steps []Step) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	var groups [][]Step
 	for drawn := 0; drawn < n; {
@@ -23,7 +25,10 @@ func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string
 		groups = append(groups, group)
 		drawn += len(group)
 	}
-	for _, way := range []func([]Step) []Step{oneByOne, inTransaction, inScript} {
+	scripted := func(group []Step) []Step {
+		return inScript(slices.DeleteFunc(slices.Clone(group), func(s Step) bool { return slices.Contains(notInScripts, s.Args[0]) }))
+	}
+	for _, way := range []func([]Step) []Step{oneByOne, inTransaction, scripted} {
 		steps = append(steps, words("flushall"))
 		for _, group := range groups {
 			steps = append(steps, way(group)...)

@@ -106,6 +106,12 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 			return
 		}
 		there := answer[0].([]any)
+		if slices.Contains(notInScriptsOfRedis70, name) {
+			there[2] = slices.DeleteFunc(there[2].([]any), func(flag any) bool { return flag == "noscript" })
+		}
+		if name == "zrank" || name == "zrevrank" { // Redis 7.2 has added WITHSCORE
+			there[1] = -3
+		}
 		for i, what := range []string{"name", "arity", "flags", "first key", "last key", "step", "categories", "tips"} {
 			if fmt.Sprint(here[i]) != fmt.Sprint(there[i]) {
 				t.Errorf("%s, %s: %v, redis says %v", name, what, here[i], there[i])

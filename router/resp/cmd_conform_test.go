@@ -3,6 +3,7 @@ package resp_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/redistest"
@@ -32,11 +33,18 @@ func TestRepliesMatchRedis(t *testing.T) {
 	}
 }
 
+// Scripts may call these since Redis 7.2.
+var notInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin"}
+
 // matchRedis compares random sequences of the commands that draw makes, each way in both protocols.
 func matchRedis(t *testing.T, keys []string, draw func(*rand.Rand) []string) {
 	t.Helper()
 	redis, store := redistest.Redis(t), newFakeStore()
 	_, addr := serve(t, store, nil)
+	var notInScripts []string
+	if strings.Contains(redistest.Dial(t, redis).Do("command", "info", "blpop"), "noscript") {
+		notInScripts = notInScriptsOfRedis70
+	}
 	seeds := 4
 	if testing.Short() {
 		seeds = 2
@@ -46,6 +54,6 @@ func matchRedis(t *testing.T, keys []string, draw func(*rand.Rand) []string) {
 		proto := fmt.Sprint(2 + seed%2)
 		theirs.Do("hello", proto)
 		ours.Do("hello", proto)
-		redistest.Run(t, theirs, ours, redistest.ThreeWays(seed, 400, keys, draw))
+		redistest.Run(t, theirs, ours, redistest.ThreeWays(seed, 400, keys, draw, notInScripts...))
 	}
 }

@@ -29,7 +29,8 @@ func hashCommands() []command {
 		row("hkeys", 2, "readonly", "2.0.0", whole, "Get all fields of a hash", planOp(collection.HKeys)),
 		row("hvals", 2, "readonly", "2.0.0", whole, "Get all values of a hash", planOp(collection.HVals)),
 		row("hgetall", 2, "readonly", "2.0.0", whole, "Get all fields and values of a hash", planOp(collection.HGetAll)),
-		row("hrandfield", -2, "readonly", "6.2.0", perField, "Get random fields of a hash", planHRandField),
+		row("hrandfield", -2, "readonly", "6.2.0", perField, "Get random fields of a hash",
+			planDrawPairs(collection.HRandField, "withvalues", collection.HashWithValues)),
 		row("hscan", -3, "readonly", "2.8.0", "O(log N + COUNT)", "Go through a hash in steps", planMemberScan(collection.HScan, collection.HLen, 2)),
 	}
 }
@@ -62,28 +63,31 @@ func planHIncrByFloat(p *planner, args [][]byte) reply {
 	return p.op(args[1], collection.Op{Code: collection.HIncrByFloat, Args: args[2:]})
 }
 
-func planHRandField(p *planner, args [][]byte) reply {
-	op := collection.Op{Code: collection.HRandField}
-	if len(args) == 2 {
+// planDrawPairs plans HRANDFIELD or ZRANDMEMBER, whose option sets a flag of the op.
+func planDrawPairs(code collection.Code, option string, flag uint32) planFunc {
+	return func(p *planner, args [][]byte) reply {
+		op := collection.Op{Code: code}
+		if len(args) == 2 {
+			return p.op(args[1], op)
+		}
+		count, errText := parseDrawCount(args[2])
+		switch {
+		case errText != "":
+			return fails(errText)
+		case len(args) == 3:
+		case len(args) > 4, lower(args[3]) != option:
+			return fails(errSyntax)
+		case max(count, -count) > math.MaxInt64/2:
+			return fails("ERR value is out of range")
+		default:
+			op.Flags = flag
+		}
+		op.Ints = []int64{count}
 		return p.op(args[1], op)
 	}
-	count, errText := parseDrawCount(args[2])
-	switch {
-	case errText != "":
-		return fails(errText)
-	case len(args) == 3:
-	case len(args) > 4, lower(args[3]) != "withvalues":
-		return fails(errSyntax)
-	case max(count, -count) > math.MaxInt64/2:
-		return fails("ERR value is out of range")
-	default:
-		op.Flags = collection.HashWithValues
-	}
-	op.Ints = []int64{count}
-	return p.op(args[1], op)
 }
 
-// parseDrawCount reads the count of HRANDFIELD and SRANDMEMBER.
+// parseDrawCount reads a number whose sign chooses how to draw or search, so its negation must exist.
 func parseDrawCount(arg []byte) (count int64, errText string) {
 	count, ok := parseInt(arg)
 	switch {
@@ -95,7 +99,7 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 	return count, ""
 }
 
-// planMemberScan plans HSCAN or SSCAN, whose elements have width values each.
+// planMemberScan plans HSCAN, SSCAN or ZSCAN, whose elements have width values each.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *planner, args [][]byte) reply {
 		o, errText := parseScanOptions(args[2:])

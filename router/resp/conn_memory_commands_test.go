@@ -122,6 +122,8 @@ func TestPlansThatFitAreCharged(t *testing.T) {
 		"atomic mget":   script("mget " + numbered("k", 16_000)),
 		"atomic mset":   script("mset " + numbered("k", 32_000)),
 		"large job":     script("msetnx " + numbered("k", 16_000)),
+		"union":         script("zunion 16000 " + numbered("k", 16_000)),
+		"pop":           script("lmpop 16000 " + numbered("k", 16_000) + " left"),
 		"many commands": script("multi; " + strings.Repeat("incr a; ", 20_000) + "exec"),
 	} {
 		t.Run(name, func(t *testing.T) { checkCharges(t, "", commands) })
