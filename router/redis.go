@@ -99,9 +99,11 @@ var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal also serves while the router drains, so that running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
-	if d := request.CheckOwn(r); d != nil {
-		respond(kvpb.ErrorResponse(d))
-		return
+	if r.GetFetchNodes() == nil { // a kind that the check refuses, because no client may send it
+		if d := request.CheckOwn(r); d != nil {
+			respond(kvpb.ErrorResponse(d))
+			return
+		}
 	}
 	s.dispatcher.Start(internalCtx, r, time.Now().Add(s.config.DefaultTimeout), respond)
 }
