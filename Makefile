@@ -232,7 +232,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: sim soak mutants chaos chaos-mutants bank split-faults link-faults power-cuts disk-faults
+.PHONY: sim soak mutants chaos chaos-mutants bank queues split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -257,6 +257,11 @@ bank: build ## Run transfers between shards under ROUNDS (30) faults of each gro
 	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
 	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
 	bin/miruchaos --bank --rounds $(ROUNDS) --stores 5 --in-order --faults power-failure,power-cut,power-failure,torn-writes
+
+queues: ROUNDS = 30
+queues: build ## Run job queues under ROUNDS (30) faults of each group; each element must come out once.
+	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2
+	bin/miruchaos --queues --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
 
 split-faults: ROUNDS = 30
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.

@@ -68,17 +68,8 @@ func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 	}
 	defer vault.stop()
 	b := &bank{cluster: c, vault: vault, writes: counts{}, reads: map[string]int{}}
-	for n := range c.config.Rounds {
-		c.round = n + 1
-		next := c.config.nextFault(n, r)
-		said, err := b.runRound(ctx, next, r)
-		if err != nil {
-			if ctx.Err() == nil {
-				c.showLogs()
-			}
-			return fmt.Errorf("round %d, %s: %w", c.round, cmp.Or(said, next.name), err)
-		}
-		fmt.Fprintf(c.config.Out, "round %d: %s\n", c.round, said)
+	if err := c.runRounds(ctx, r, b.runRound); err != nil {
+		return err
 	}
 	return b.report(ctx)
 }

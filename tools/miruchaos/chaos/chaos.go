@@ -28,6 +28,9 @@ func Run(ctx context.Context, c Config) error {
 	if c.Bank {
 		return runBank(ctx, cluster, r)
 	}
+	if c.Queues {
+		return runQueues(ctx, cluster, r)
+	}
 	sum := counts{}
 	for n := range c.Rounds {
 		next := c.nextFault(n, r)
@@ -54,6 +57,23 @@ func Run(ctx context.Context, c Config) error {
 	}
 	cluster.reportObservers()
 	fmt.Fprintf(c.Out, "%s: %v; every history is linearizable\n", plural.Of(c.Rounds, "round"), sum.all())
+	return nil
+}
+
+// runRounds runs the rounds of a workload, and prints what each says.
+func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.Context, namedFault, *rand.Rand) (said string, _ error)) error {
+	for n := range c.config.Rounds {
+		c.round = n + 1
+		next := c.config.nextFault(n, r)
+		said, err := run(ctx, next, r)
+		if err != nil {
+			if ctx.Err() == nil {
+				c.showLogs()
+			}
+			return fmt.Errorf("round %d, %s: %w", c.round, cmp.Or(said, next.name), err)
+		}
+		fmt.Fprintf(c.config.Out, "round %d: %s\n", c.round, said)
+	}
 	return nil
 }
 

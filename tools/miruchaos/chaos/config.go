@@ -21,6 +21,7 @@ type Config struct {
 	InOrder        bool          // the faults take turns and are not drawn
 	Splits         bool          // shards split beside every fault
 	Bank           bool          // the workload is the bank
+	Queues         bool          // the workload is the queues
 	TxnSyncOff     bool          // the setting txn.sync is off
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
@@ -49,7 +50,11 @@ func (c *Config) Validate() error {
 		return err
 	case c.has(ofPower) && c.Stores < 3 && !c.survivesAnyPowerCut():
 		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
-	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank:
+	case c.Bank && c.Queues:
+		return errors.New("--bank and --queues are two workloads: choose one")
+	case c.Queues && c.has(ofLoss):
+		return errors.New("--faults power-failure may lose acknowledged elements, which --queues does not allow")
+	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues:
 		return errors.New("--faults power-failure and skew break what the default workload checks: add --bank")
 	case c.has(ofLoss) && c.WALSync == "never" && c.RaftLog != "disk":
 		return errors.New("--faults power-failure would lose the bank's capital: use --wal-sync=interval or always")
@@ -72,7 +77,7 @@ func (c *Config) has(class class) bool {
 func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) || c.has(ofLoss) }
 
 func (c *Config) routers() int {
-	if c.Bank {
+	if c.Bank || c.Queues {
 		return 2
 	}
 	return 1

@@ -27,7 +27,7 @@ const (
 	ofSpace                  // FUSE
 	ofPower                  // FUSE, and settings or stores enough to survive it
 	ofLoss                   // FUSE and the bank, because it may lose acknowledged writes
-	ofClocks                 // a special build of the store, and the bank, because the mutex relies on clocks
+	ofClocks                 // a special build of the store, and the bank or the queues, because the mutex relies on clocks
 )
 
 type namedFault struct {

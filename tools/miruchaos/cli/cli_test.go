@@ -33,6 +33,8 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--faults=cut-store --stores=2", "use at least 3 stores"},
 		{"--faults=power-failure", "add --bank"},
 		{"--faults=skew", "add --bank"},
+		{"--bank --queues", "choose one"},
+		{"--queues --faults=power-failure", "may lose acknowledged elements"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {

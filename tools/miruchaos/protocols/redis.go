@@ -22,13 +22,15 @@ type redisClient struct{ client *redis.Client }
 // redisCallers bounds the connection pool: each call in flight uses one connection.
 const redisCallers = 64
 
-func openRedis(addr string) Client {
+func openRedis(addr string) Client { return redisClient{redis.NewClient(redisOptions(addr))} }
+
+func redisOptions(addr string) *redis.Options {
 	logging.Disable() // a router that is down is what is meant to happen
-	return redisClient{redis.NewClient(&redis.Options{
+	return &redis.Options{
 		Addr: addr, PoolSize: redisCallers,
 		Dialer: dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true,
 		DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})}
+	}
 }
 
 // dial marks that nothing was sent.

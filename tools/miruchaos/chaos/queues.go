@@ -1,0 +1,93 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// queues is the workload for collections.
+//
+// Each round has new queues of five kinds and a large hash, which workers use through both routers
+// (queues_workers.go). After the repair, the producers push once more, and the consumers that wait
+// without a timeout must empty the queues. Then each element must have come out once.
+type queues struct {
+	cluster *cluster
+	counts  map[string]verdict.QueueCounts // by kind
+	reads   int                            // of hashes
+}
+
+// runQueues is Run with the queues as the workload.
+func runQueues(ctx context.Context, c *cluster, r *rand.Rand) error {
+	q := &queues{cluster: c, counts: map[string]verdict.QueueCounts{}}
+	if err := c.runRounds(ctx, r, q.runRound); err != nil {
+		return err
+	}
+	return q.report(ctx)
+}
+
+func (q *queues) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (said string, _ error) {
+	c := q.cluster
+	workers, err := startWorkers(ctx, c, r)
+	if err != nil {
+		return "", err
+	}
+	defer workers.stop()
+
+	sleepRandom(r, 300, 400)
+	said, err = fault.do(ctx, c, r)
+	began := time.Now()
+	if err == nil {
+		err = c.awaitRecovery(ctx)
+	}
+	mended := time.Since(began).Round(10 * time.Millisecond)
+	if err == nil {
+		err = c.expect(ctx, "the calls do not resume", workers.finish)
+	}
+	if err == nil {
+		err = c.expect(ctx, "blocked consumers do not empty a queue", workers.drained)
+	}
+	workers.stopCalls()
+	if err := cmp.Or(workers.violation(), err); err != nil {
+		return said, err
+	}
+	if err := cmp.Or(workers.checkQueues(ctx), c.expectNoLocks(ctx)); err != nil {
+		return said, err
+	}
+	return fmt.Sprintf("%s; %v; recovered after %v", said, q.add(workers), mended), nil
+}
+
+// add adds the counts of a round, and returns their sum.
+func (q *queues) add(g *workerGroup) (round verdict.QueueCounts) {
+	for _, each := range g.queues {
+		sum := q.counts[each.Name]
+		sum.Add(each.verdict.Counts())
+		q.counts[each.Name] = sum
+		round.Add(each.verdict.Counts())
+	}
+	reads, _ := g.hashVerdict.Result() // the round has checked it
+	q.reads += reads
+	return round
+}
+
+func (q *queues) report(ctx context.Context) error {
+	c := q.cluster
+	if err := c.reportSplits(ctx); err != nil {
+		return err
+	}
+	var sum verdict.QueueCounts
+	for _, name := range slices.Sorted(maps.Keys(q.counts)) {
+		fmt.Fprintf(c.config.Out, "by %s: %v\n", name, q.counts[name])
+		sum.Add(q.counts[name])
+	}
+	fmt.Fprintf(c.config.Out, "%s: %v; no element came out twice, and %s showed a whole hash or none\n",
+		plural.Of(c.config.Rounds, "round"), sum, plural.Of(q.reads, "read"))
+	return nil
+}

@@ -1,0 +1,310 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// workerGroup runs the calls of one round of the queues. At each router, each queue has a producer
+// and a consumer of each habit, and the hash has a reader. One writer of the hash uses both routers.
+type workerGroup struct {
+	cluster     *cluster
+	routers     []protocols.Redis
+	queues      []*queue
+	hash        protocols.Hash
+	hashVerdict verdict.Hash
+
+	elements atomic.Int64 // numbers them
+	found    atomic.Pointer[Found]
+	failure  atomic.Pointer[error] // the latest
+	// finishing is set once the fault is repaired. unfinished counts the workers that have yet to
+	// stop for it.
+	finishing  atomic.Bool
+	unfinished atomic.Int64
+
+	cancel  context.CancelFunc
+	calling sync.WaitGroup
+}
+
+type queue struct {
+	protocols.Queue
+	verdict verdict.Queue
+}
+
+// habit is how a consumer waits for an element.
+type habit int
+
+const (
+	patient habit = iota // without a timeout, until the round ends
+	hasty                // with a short timeout, which often ends while a pop is in flight
+	leaving              // it disconnects instead
+)
+
+const (
+	// A burst of elements outgrows one record, and so makes a tree.
+	burstElements = 30
+	// mostPadding is above the size from which a value is a node of its own.
+	mostPadding = 400
+	// shortWaitMs bounds the wait of hasty and leaving consumers.
+	shortWaitMs = 60
+)
+
+func startWorkers(ctx context.Context, c *cluster, r *rand.Rand) (*workerGroup, error) {
+	prefix := fmt.Sprintf("queues/%d/", c.round)
+	g := &workerGroup{cluster: c, hash: protocols.Hash(prefix + "hash")}
+	ctx, g.cancel = context.WithCancel(ctx)
+	for _, router := range c.routers {
+		g.routers = append(g.routers, protocols.OpenRedis(router.entry.Redis))
+	}
+	for _, kind := range protocols.Queues(prefix) {
+		if err := await(ctx, mendTakes, func(ctx context.Context) error { return kind.Create(ctx, g.routers[0]) }); err != nil {
+			g.stop()
+			return nil, fmt.Errorf("create the queue of %s: %w", kind.Name, err)
+		}
+		q := &queue{Queue: kind, verdict: verdict.Queue{Reliable: kind.Reliable}}
+		g.queues = append(g.queues, q)
+		for router := range g.routers {
+			g.repeat(ctx, r, func(ctx context.Context, r *rand.Rand) error { return g.produce(ctx, r, q, router) })
+			g.startConsumer(ctx, r, q, router, patient)
+			if q.Blocks {
+				g.startConsumer(ctx, r, q, router, hasty)
+				g.startConsumer(ctx, r, q, router, leaving)
+			}
+		}
+	}
+	g.repeat(ctx, r, g.writeHash)
+	for _, router := range g.routers {
+		g.repeat(ctx, r, func(ctx context.Context, r *rand.Rand) error { return g.readHash(ctx, r, router) })
+	}
+	return g, nil
+}
+
+// stopCalls waits for the calls in flight.
+func (g *workerGroup) stopCalls() {
+	g.cancel()
+	g.calling.Wait()
+}
+
+func (g *workerGroup) stop() {
+	g.stopCalls()
+	for _, router := range g.routers {
+		_ = router.Close() // the calls have reported every failure
+	}
+}
+
+// repeat starts a worker that makes one call after another. Its last call begins after the repair
+// and succeeds. Its pause grows with the call's duration, so that a slow machine is not flooded.
+func (g *workerGroup) repeat(ctx context.Context, source *rand.Rand, call func(context.Context, *rand.Rand) error) {
+	r := rand.New(rand.NewPCG(source.Uint64(), 0))
+	g.unfinished.Add(1)
+	g.calling.Go(func() {
+		for ctx.Err() == nil {
+			last, began := g.finishing.Load(), time.Now()
+			limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+			err := call(limited, r)
+			cancel()
+			g.note(r, err)
+			if last && err == nil {
+				g.unfinished.Add(-1)
+				return
+			}
+			sleepRandom(r, 0, 2*shortWaitMs+min(500, 4*int(time.Since(began).Milliseconds())))
+		}
+	})
+}
+
+// note handles the error of a call.
+func (g *workerGroup) note(r *rand.Rand, err error) {
+	if err == nil {
+		return
+	}
+	if errors.Is(err, protocols.ErrMalformed) {
+		g.found.CompareAndSwap(nil, &Found{err.Error()})
+	}
+	g.failure.Store(&err)
+	sleepRandom(r, 20, 20) // a router that is down refuses at once
+}
+
+// produce pushes one element, or now and then a burst unless the consumers lag.
+func (g *workerGroup) produce(ctx context.Context, r *rand.Rand, q *queue, router int) error {
+	count := 1
+	if so := q.verdict.Counts(); r.IntN(12) == 0 && so.Pushed-so.Taken < burstElements {
+		count = burstElements
+	}
+	var elements []protocols.Element
+	var texts []string
+	for range count {
+		e := protocols.Element{Number: g.elements.Add(1)}
+		e.Text = fmt.Sprint(e.Number, " ", strings.Repeat("x", r.IntN(mostPadding)))
+		elements, texts = append(elements, e), append(texts, e.Text)
+	}
+	err := q.verdict.Push(router, texts, func() error { return q.Push(ctx, g.routers[router], router, elements) })
+	return in("a push for "+q.Name, err)
+}
+
+// in names the call in its error.
+func in(call string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("in %s: %w", call, err)
+}
+
+// startConsumer starts a worker that takes and finishes elements. Only patient ones go on after the
+// repair: the others would hide a consumer that is not woken.
+func (g *workerGroup) startConsumer(ctx context.Context, source *rand.Rand, q *queue, router int, h habit) {
+	r, number := rand.New(rand.NewPCG(source.Uint64(), 0)), len(g.routers)*int(h)+router
+	c := &protocols.Consumer{
+		Queue: q.Queue, Addr: g.cluster.routers[router].entry.Redis, Name: fmt.Sprint("consumer", number),
+		Abrupt: q.Reliable && h == leaving && router == 0,
+	}
+	g.calling.Go(func() {
+		defer c.Close()
+		for ctx.Err() == nil && (h == patient || !g.finishing.Load()) {
+			d, err := h.take(ctx, r, c)
+			switch {
+			case errors.Is(err, protocols.ErrEmpty):
+				sleepRandom(r, 0, shortWaitMs)
+			case err != nil:
+				q.verdict.TakeFailed(err)
+				g.note(r, in(q.Name, err))
+			default:
+				q.verdict.Took(number, d.Text)
+				g.finishElement(ctx, r, q, router, d)
+			}
+		}
+	})
+}
+
+func (h habit) take(ctx context.Context, r *rand.Rand, c *protocols.Consumer) (protocols.Delivery, error) {
+	wait := time.Duration(1+r.IntN(shortWaitMs)) * time.Millisecond
+	switch h {
+	case hasty:
+		return c.Take(ctx, wait)
+	case leaving:
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		return c.Take(ctx, 0)
+	default:
+		return c.Take(ctx, 0)
+	}
+}
+
+// finishElement leaves some elements unfinished, which the queue must then hold to the end.
+func (g *workerGroup) finishElement(ctx context.Context, r *rand.Rand, q *queue, router int, d protocols.Delivery) {
+	if !q.Reliable || r.IntN(8) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	defer cancel()
+	removed, err := q.Finish(ctx, g.routers[router], d)
+	q.verdict.Finished(d.Text, removed, err)
+	g.note(r, in("the finish of an element of "+q.Name, err))
+}
+
+func (g *workerGroup) writeHash(ctx context.Context, r *rand.Rand) error {
+	how := protocols.HashWrite(r.IntN(int(protocols.HashWrites)))
+	if r.IntN(2) == 0 {
+		how = protocols.Overwrite
+	}
+	return in("a write of the hash", g.hashVerdict.Write(how.Deletes(), func(number int) error {
+		return g.hash.Write(ctx, g.routers[r.IntN(len(g.routers))], how, fmt.Sprintf("%-100d", number))
+	}))
+}
+
+func (g *workerGroup) readHash(ctx context.Context, r *rand.Rand, router protocols.Redis) error {
+	fields, read := protocols.HashFields, g.hash.Values
+	if r.IntN(2) == 0 {
+		fields, read = protocols.SampledFields, g.hash.Sample
+	}
+	return in("a read of the hash", g.hashVerdict.Read(fields, func() ([]string, error) { return read(ctx, router) }))
+}
+
+// violation returns the first that a call has shown.
+func (g *workerGroup) violation() error {
+	if found := g.found.Load(); found != nil {
+		return *found
+	}
+	for _, q := range g.queues {
+		if err := q.verdict.Violation(); err != nil {
+			return q.found(err)
+		}
+	}
+	if _, err := g.hashVerdict.Result(); err != nil {
+		return Found{"safety violation in the hash: " + err.Error()}
+	}
+	return nil
+}
+
+func (q *queue) found(err error) Found {
+	return Found{fmt.Sprintf("safety violation in the queue of %s: %v", q.Name, err)}
+}
+
+// finish lets the producers and the users of the hash make their last calls, and returns an error
+// until all have succeeded.
+func (g *workerGroup) finish(context.Context) error {
+	g.finishing.Store(true)
+	if err := g.violation(); err != nil {
+		return fatal{err}
+	}
+	left := g.unfinished.Load()
+	if left == 0 {
+		return nil
+	}
+	if last := g.failure.Load(); last != nil {
+		return fmt.Errorf("%d workers have not succeeded; the last failure: %w", left, *last)
+	}
+	return fmt.Errorf("%d workers have not succeeded", left)
+}
+
+// drained returns an error while an element waits.
+func (g *workerGroup) drained(ctx context.Context) error {
+	if err := g.violation(); err != nil {
+		return fatal{err}
+	}
+	for _, q := range g.queues {
+		contents, err := g.contents(ctx, q)
+		if err != nil {
+			return err
+		}
+		if len(contents.Waiting) > 0 {
+			return fmt.Errorf("%d elements wait for %s", len(contents.Waiting), q.Name)
+		}
+	}
+	return nil
+}
+
+func (g *workerGroup) contents(ctx context.Context, q *queue) (protocols.Contents, error) {
+	contents, err := q.Contents(ctx, g.routers[0])
+	if errors.Is(err, protocols.ErrMalformed) {
+		return contents, fatal{q.found(err)}
+	}
+	return contents, err
+}
+
+// checkQueues compares what is left in each queue with the calls, after stopCalls.
+func (g *workerGroup) checkQueues(ctx context.Context) error {
+	for _, q := range g.queues {
+		var left protocols.Contents
+		err := g.cluster.expect(ctx, "the queue of "+q.Name+" cannot be read", func(ctx context.Context) (err error) {
+			left, err = g.contents(ctx, q)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := q.verdict.Check(left.Waiting, left.Held); err != nil {
+			return q.found(err)
+		}
+	}
+	return nil
+}

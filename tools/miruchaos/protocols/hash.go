@@ -1,0 +1,77 @@
+package protocols
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Hash is the key of a hash whose fields all have the same value.
+type Hash string
+
+const (
+	// HashFields makes a tree of three levels from values of 100 bytes.
+	HashFields = 600
+	// SampledFields is the number of fields that Sample reads.
+	SampledFields = 10
+)
+
+// HashWrite is a way to write a whole hash in one step.
+type HashWrite int
+
+// The writes of a hash.
+const (
+	Overwrite   HashWrite = iota // HSET of all fields
+	Recreate                     // DEL and HSET
+	Delete                       // DEL
+	SetAndClear                  // SET of a string, and DEL
+	HashWrites                   // their number
+)
+
+// Deletes reports whether the write leaves no hash.
+func (w HashWrite) Deletes() bool { return w == Delete || w == SetAndClear }
+
+// Write writes the hash.
+func (h Hash) Write(ctx context.Context, r Redis, how HashWrite, value string) error {
+	key := string(h)
+	var pairs []any
+	for i := range HashFields {
+		pairs = append(pairs, fmt.Sprint("field", i), value)
+	}
+	switch how {
+	case Overwrite:
+		return classify(r.client.HSet(ctx, key, pairs...).Err())
+	case Recreate:
+		return classify(multi(ctx, r.client, func(p redis.Pipeliner) {
+			p.Del(ctx, key)
+			p.HSet(ctx, key, pairs...)
+		}))
+	case SetAndClear:
+		return classify(multi(ctx, r.client, func(p redis.Pipeliner) {
+			p.Set(ctx, key, value, 0)
+			p.Del(ctx, key)
+		}))
+	default:
+		return classify(r.client.Del(ctx, key).Err())
+	}
+}
+
+// Values reads all fields at the leader.
+func (h Hash) Values(ctx context.Context, r Redis) ([]string, error) {
+	all, err := r.client.HGetAll(ctx, string(h)).Result()
+	return slices.Collect(maps.Values(all)), classify(err)
+}
+
+var sampleFields = redis.NewScript(`
+local values = {}
+for i = 0, ARGV[1] - 1 do values[#values + 1] = redis.call('HGET', KEYS[1], 'field' .. i) or nil end
+return values`)
+
+// Sample reads some fields in a script, for which the router fetches their nodes one by one.
+func (h Hash) Sample(ctx context.Context, r Redis) ([]string, error) {
+	values, err := sampleFields.Run(ctx, r.client, []string{string(h)}, SampledFields).StringSlice()
+	return values, classify(err)
+}

@@ -1,0 +1,117 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Redis is a pool of connections to one router, for the calls on queues and hashes. A call whose
+// error matches history.ErrRefused had no effect.
+type Redis struct{ client *redis.Client }
+
+// OpenRedis connects when it is first used.
+func OpenRedis(addr string) Redis { return Redis{redis.NewClient(redisOptions(addr))} }
+
+// Close closes the connections.
+func (r Redis) Close() error { return r.client.Close() }
+
+// Queue is one way to build a queue from Redis commands. Its keys have no tags.
+type Queue struct {
+	Name string
+	// Reliable says that the queue holds an element from its take until it is finished.
+	Reliable bool
+	// Blocks says that a take waits for an element.
+	Blocks bool
+
+	commands queueCommands
+}
+
+type queueCommands interface {
+	create(ctx context.Context, c *redis.Client) error
+	// push adds all elements or none, in order.
+	push(ctx context.Context, c *redis.Client, producer int, elements []Element) error
+	// take returns redis.Nil if it found nothing. A wait of zero has no end.
+	take(ctx context.Context, c *redis.Client, consumer string, wait time.Duration) (Delivery, error)
+	finish(ctx context.Context, c *redis.Client, d Delivery) (removed bool, _ error)
+	contents(ctx context.Context, c *redis.Client) (Contents, error)
+}
+
+// Element is what a producer pushes. Numbers are unique, and rise with each of a producer's elements.
+type Element struct {
+	Number int64
+	Text   string
+}
+
+// Delivery is an element that a consumer has taken.
+type Delivery struct {
+	Text string
+	id   string // by which it is finished
+}
+
+// Contents are the elements of a queue at one moment.
+type Contents struct{ Waiting, Held []string }
+
+// Queues returns one queue of each kind, with keys under a prefix.
+func Queues(prefix string) []Queue {
+	return []Queue{
+		{Name: "BRPOP", Blocks: true, commands: twoLists{keys: [2]string{prefix + "left", prefix + "right"}}},
+		{Name: "BZPOPMIN", Blocks: true, commands: sortedSet{key: prefix + "sorted"}},
+		{Name: "BLMOVE", Blocks: true, Reliable: true, commands: movingList{waiting: prefix + "waiting", held: prefix + "held"}},
+		{Name: "XREADGROUP", Blocks: true, Reliable: true, commands: stream{key: prefix + "stream"}},
+		{Name: "EVAL", Reliable: true, commands: jobs{prefix: prefix + "jobs/"}},
+	}
+}
+
+// Create prepares the queue. It may be repeated.
+func (q Queue) Create(ctx context.Context, r Redis) error {
+	return classify(q.commands.create(ctx, r.client))
+}
+
+// Push adds elements in order.
+func (q Queue) Push(ctx context.Context, r Redis, producer int, elements []Element) error {
+	return classify(q.commands.push(ctx, r.client, producer, elements))
+}
+
+// Finish removes an element that a reliable queue holds.
+func (q Queue) Finish(ctx context.Context, r Redis, d Delivery) (removed bool, _ error) {
+	removed, err := q.commands.finish(ctx, r.client, d)
+	return removed, classify(err)
+}
+
+// Contents reads the whole queue.
+func (q Queue) Contents(ctx context.Context, r Redis) (Contents, error) {
+	contents, err := q.commands.contents(ctx, r.client)
+	return contents, classify(err)
+}
+
+// classify marks refusals, and the error replies that no fault explains.
+func classify(err error) error {
+	var reply redis.Error
+	switch {
+	case surelyNotDone(err):
+		return refused{err}
+	case errors.As(err, &reply) && !strings.HasPrefix(reply.Error(), "UNKNOWN "):
+		return fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	return err
+}
+
+// multi runs commands in MULTI.
+func multi(ctx context.Context, c *redis.Client, queue func(p redis.Pipeliner)) error {
+	p := c.TxPipeline()
+	queue(p)
+	_, err := p.Exec(ctx)
+	return err
+}
+
+func textsOf(elements []Element) (texts []any) {
+	for _, e := range elements {
+		texts = append(texts, e.Text)
+	}
+	return texts
+}

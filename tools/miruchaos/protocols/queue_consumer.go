@@ -1,0 +1,124 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Consumer takes elements of a queue on a connection of its own, and can leave during a take.
+//
+// A consumer that closes its connection cannot know whether an element was on its way. Each such
+// take would excuse one lost element, and so hide a bug. A consumer therefore closes only its
+// sending side and reads on. The router then writes the reply of a pop in flight (C20), so the
+// end of the connection proves that nothing was taken, unless the router has died. A second, older
+// connection shows that it has not.
+type Consumer struct {
+	Queue      Queue
+	Addr, Name string
+	// Abrupt closes both sides instead. It suits reliable queues, which may lose nothing anyway.
+	Abrupt bool
+
+	// These are nil while it is not connected.
+	client  *redis.Client
+	conn    *net.TCPConn
+	witness net.Conn
+}
+
+// ErrEmpty says that a take has surely taken nothing.
+var ErrEmpty = errors.New("the queue is empty")
+
+// replyTimeout is how long a consumer that has left waits for the router's last word.
+const replyTimeout = 5 * time.Second
+
+// Take waits for an element, without a limit if wait is zero. It leaves when ctx ends, and may
+// return an element even then.
+func (c *Consumer) Take(ctx context.Context, wait time.Duration) (Delivery, error) {
+	call := context.WithoutCancel(ctx)
+	if err := c.connect(call); err != nil {
+		c.Close()
+		return Delivery{}, refused{err}
+	}
+	conn := c.conn
+	stay := context.AfterFunc(ctx, func() { c.leave(conn) })
+	d, err := c.Queue.commands.take(call, c.client, c.Name, wait)
+	left := !stay()
+	ended := errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE)
+	if errors.Is(err, redis.Nil) || left && ended && c.Queue.Blocks && !c.Abrupt && c.routerLives() {
+		err = ErrEmpty
+	}
+	if left || err != nil && !errors.Is(err, ErrEmpty) {
+		c.Close()
+	}
+	return d, classify(err)
+}
+
+func (c *Consumer) connect(ctx context.Context) (err error) {
+	if c.client != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTakes)
+	defer cancel()
+	if c.witness, err = dial(ctx, "tcp", c.Addr); err != nil {
+		return err
+	}
+	conn, err := dial(ctx, "tcp", c.Addr)
+	if err != nil {
+		return err
+	}
+	c.conn = conn.(*net.TCPConn)
+	unused := make(chan net.Conn, 1)
+	unused <- conn
+	options := redisOptions(c.Addr)
+	options.PoolSize, options.ReadTimeout = 1, -1
+	options.Dialer = func(context.Context, string, string) (net.Conn, error) {
+		select {
+		case conn := <-unused:
+			return conn, nil
+		default:
+			return nil, refused{net.ErrClosed}
+		}
+	}
+	c.client = redis.NewClient(options)
+	return c.client.Ping(ctx).Err() // a failed handshake must not count as a take
+}
+
+// leave runs beside the take, which reports what goes wrong with the connection.
+func (c *Consumer) leave(conn *net.TCPConn) {
+	if c.Abrupt {
+		_ = conn.Close()
+		return
+	}
+	_ = conn.CloseWrite()
+	time.AfterFunc(replyTimeout, func() { _ = conn.Close() })
+}
+
+func (c *Consumer) routerLives() bool {
+	if err := c.witness.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
+		return false
+	}
+	if _, err := io.WriteString(c.witness, "PING\r\n"); err != nil {
+		return false
+	}
+	_, err := c.witness.Read(make([]byte, len("+PONG\r\n")))
+	return err == nil
+}
+
+// Close closes the connections. The next take opens new ones.
+func (c *Consumer) Close() {
+	if c.client != nil {
+		_ = c.client.Close() // the takes have reported every failure
+	}
+	if c.conn != nil {
+		_ = c.conn.Close()
+	}
+	if c.witness != nil {
+		_ = c.witness.Close()
+	}
+	c.client, c.conn, c.witness = nil, nil, nil
+}

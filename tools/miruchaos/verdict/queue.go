@@ -1,0 +1,243 @@
+package verdict
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/miruvor/miruvor/tools/internal/history"
+)
+
+// Queue checks that each element of a queue comes out exactly once. It is safe for concurrent use.
+//
+// Producers push unique elements, and no call is repeated. At the end each element must be in one
+// place: with a consumer, still waiting, or held. A reliable queue holds what it hands out until
+// the consumer finishes it, and may lose nothing. Any other queue loses an element whose reply does
+// not arrive (C20). Both kinds get one excuse for each take with an unknown outcome, and no more.
+type Queue struct {
+	Reliable bool
+
+	mu       sync.Mutex
+	elements map[string]*element
+	inOrder  []*element
+	taken    map[int][]*element // by consumer
+	counts   QueueCounts
+	found    error // the first violation
+}
+
+// QueueCounts say what happened to the elements of queues.
+type QueueCounts struct {
+	Pushed  int // elements whose push was acknowledged
+	Taken   int
+	InDoubt int // takes with an unknown outcome
+	// These elements went to such takes. The stranded ones are still held.
+	Lost, Stranded int
+}
+
+// Add adds other counts.
+func (c *QueueCounts) Add(o QueueCounts) {
+	c.Pushed += o.Pushed
+	c.Taken += o.Taken
+	c.InDoubt += o.InDoubt
+	c.Lost += o.Lost
+	c.Stranded += o.Stranded
+}
+
+func (c QueueCounts) String() string {
+	return fmt.Sprintf("%d pushed, %d taken; %d lost and %d still held after %d takes with an unknown outcome", c.Pushed, c.Taken, c.Lost, c.Stranded, c.InDoubt)
+}
+
+type element struct {
+	text            string
+	producer, order int
+	push, finish    outcome
+	taken           bool
+}
+
+// outcome is how a call has ended.
+type outcome int
+
+const (
+	notSent outcome = iota
+	unknown         // also while it is in flight
+	acknowledged
+	refused
+)
+
+func outcomeOf(err error) outcome {
+	switch {
+	case err == nil:
+		return acknowledged
+	case errors.Is(err, history.ErrRefused):
+		return refused
+	}
+	return unknown
+}
+
+// firstWord leaves out the padding of a value.
+func firstWord(text string) string {
+	word, _, _ := strings.Cut(text, " ")
+	return word
+}
+
+func (e *element) String() string { return "element " + firstWord(e.text) }
+
+// Push runs a producer's push, and records it. A producer has one push in flight.
+func (q *Queue) Push(producer int, texts []string, push func() error) error {
+	q.offer(producer, texts)
+	err := push()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, text := range texts {
+		q.elements[text].push = outcomeOf(err)
+	}
+	if err == nil {
+		q.counts.Pushed += len(texts)
+	}
+	return err
+}
+
+func (q *Queue) offer(producer int, texts []string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.elements == nil {
+		q.elements, q.taken = map[string]*element{}, map[int][]*element{}
+	}
+	for _, text := range texts {
+		e := &element{text: text, producer: producer, order: len(q.inOrder), push: unknown}
+		q.elements[text] = e
+		q.inOrder = append(q.inOrder, e)
+	}
+}
+
+// Took records an element that a consumer got. A consumer has one take in flight.
+func (q *Queue) Took(consumer int, text string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch e := q.elements[text]; {
+	case e == nil:
+		q.fail("a consumer got %q, which no producer has pushed", firstWord(text))
+	case e.taken:
+		q.fail("%v came out twice", e)
+	default:
+		e.taken = true
+		q.taken[consumer] = append(q.taken[consumer], e)
+		q.counts.Taken++
+	}
+}
+
+// TakeFailed records a take that ended with an error.
+func (q *Queue) TakeFailed(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if outcomeOf(err) == unknown {
+		q.counts.InDoubt++
+	}
+}
+
+// Finished records the call by which a consumer removes its element from those that are held.
+func (q *Queue) Finished(text string, removed bool, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.elements[text]
+	if e == nil {
+		return // Took has reported it
+	}
+	e.finish = outcomeOf(err)
+	if err == nil && !removed {
+		q.fail("%v was taken, and was not held when its consumer finished it", e)
+	}
+}
+
+func (q *Queue) fail(format string, args ...any) {
+	q.found = cmp.Or(q.found, fmt.Errorf(format, args...))
+}
+
+// Violation returns the first one so far.
+func (q *Queue) Violation() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.found
+}
+
+// Counts returns those so far. Lost and Stranded are known only after Check.
+func (q *Queue) Counts() QueueCounts {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.counts
+}
+
+// Check takes the contents of the queue at one moment after the last call, and returns the first
+// violation.
+func (q *Queue) Check(waiting, held []string) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	isWaiting, isHeld := q.setOf(waiting), q.setOf(held)
+	var lost []*element
+	for _, e := range q.inOrder {
+		switch {
+		case e.push == refused && (e.taken || isWaiting[e] || isHeld[e]):
+			q.fail("%v is in the queue, although its push was refused", e)
+		case isWaiting[e] && (e.taken || isHeld[e]):
+			q.fail("%v came out and still waits", e)
+		case e.taken:
+			q.checkFinish(e, isHeld[e])
+		case isHeld[e]:
+			q.counts.Stranded++
+		case e.push == acknowledged && !isWaiting[e]:
+			lost = append(lost, e)
+		}
+	}
+	q.counts.Lost = len(lost)
+	switch {
+	case q.Reliable && len(lost) > 0:
+		q.fail("acknowledged elements are lost: %d, the first is %v", len(lost), lost[0])
+	case len(lost) > q.counts.InDoubt:
+		q.fail("acknowledged elements are lost: %d, the first is %v, and only %d takes have an unknown outcome", len(lost), lost[0], q.counts.InDoubt)
+	case q.counts.Stranded > q.counts.InDoubt:
+		q.fail("%d elements are held for no consumer, and only %d takes have an unknown outcome", q.counts.Stranded, q.counts.InDoubt)
+	}
+	q.checkOrder()
+	return q.found
+}
+
+func (q *Queue) setOf(texts []string) map[*element]bool {
+	set := map[*element]bool{}
+	for _, text := range texts {
+		switch e := q.elements[text]; {
+		case e == nil:
+			q.fail("the queue has %q, which no producer has pushed", firstWord(text))
+		case set[e]:
+			q.fail("the queue has %v twice", e)
+		default:
+			set[e] = true
+		}
+	}
+	return set
+}
+
+func (q *Queue) checkFinish(e *element, held bool) {
+	switch {
+	case held && e.finish == acknowledged:
+		q.fail("%v was finished and is still held", e)
+	case !held && q.Reliable && (e.finish == notSent || e.finish == refused):
+		q.fail("%v is no longer held, although it was not finished", e)
+	}
+}
+
+// checkOrder checks that each consumer got the elements of each producer in order. A push with an
+// unknown outcome may take effect late.
+func (q *Queue) checkOrder() {
+	for _, taken := range q.taken {
+		last := map[int]*element{}
+		for _, e := range slices.DeleteFunc(slices.Clone(taken), func(e *element) bool { return e.push != acknowledged }) {
+			if before := last[e.producer]; before != nil && before.order > e.order {
+				q.fail("%v came out before %v, which was pushed earlier", before, e)
+			}
+			last[e.producer] = e
+		}
+	}
+}
