@@ -1,15 +1,119 @@
 package sim
 
-import "testing"
+import (
+	"slices"
+	"testing"
 
-// Campaigns reach these situations about once in ten thousand seeds.
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
+)
+
+// Campaigns reach these situations about once in ten thousand seeds, and a seed that does so stops
+// with the next change of a store. So a script leads the first seed of a fitting shape there, and
+// the test fails if it does not arrive.
 func TestSeedsOfRareSituations(t *testing.T) {
-	for situation, seed := range map[string]uint64{
-		"the only candidate has a shorter log than its voter":        3696833818580,
-		"a skewed leader looks for a successor at each quorum check": 16833381433713,
+	for _, c := range []struct {
+		situation string
+		fits      func(s *shape) bool
+		reach     func(w *World) bool
+	}{
+		{"the only candidate has a shorter log than its voter", func(s *shape) bool { return s.moves && s.quorumLoss }, candidateWithShorterLog},
+		{"a skewed leader looks for a successor at each quorum check", func(s *shape) bool { return !s.moves }, successorSoughtAtQuorumChecks},
 	} {
-		if r := Run(seed, Options{Dir: t.TempDir()}); r.Failure != "" {
-			t.Errorf("%s: %s", situation, r.Failure)
+		t.Run(c.situation, func(t *testing.T) {
+			w := newWorld(1, memoryDir(t), nil)
+			for !c.fits(&w.shape) || w.shape.replicas != 3 || w.shape.early || w.shape.tinyLog || w.shape.lazy {
+				w = newWorld(w.seed+1, memoryDir(t), nil)
+			}
+			defer w.stop()
+			w.shape.speedUp()
+			reached := false
+			w.runPhases(scenario{act: func(w *World) { reached = c.reach(w) }})
+			if w.failure != "" || !reached {
+				t.Errorf("seed %d: reached is %v; %s", w.seed, reached, w.failure)
+			}
+		})
+	}
+}
+
+// candidateWithShorterLog adds a fourth voter, and then loses two logs. One survivor has applied the
+// change, and lacks a majority of four. The other has the change as its last entry. It could win
+// among three, but is refused for its shorter log. Only a recovery helps (R18).
+func candidateWithShorterLog(w *World) bool {
+	w.focusClients()
+	w.advance(300 * millisecond)
+	_, followers := w.roles()
+	candidate, voter := followers[0], followers[1]
+	var change uint64 // its index
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		if m.Shard != targetShard || l.to != candidate.id {
+			return deliver
+		}
+		if change != 0 {
+			return drop
+		}
+		if i := slices.IndexFunc(m.Message.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal }); i >= 0 {
+			change, m.Message.Entries = m.Message.Entries[i].Index, m.Message.Entries[:i+1]
+		}
+		return deliver
+	}
+	startMoving(w)
+	applied := w.until(settleTimeout, func() bool {
+		if plan := w.pd.newest().moves[targetShard]; plan != nil {
+			plan.learner, plan.twoSteps, plan.cancel = false, true, false
+		}
+		return change != 0 && voter.reached(targetShard).conf.Index == change
+	})
+	w.pd.newest().idle = true
+	if !applied || !w.until(second, func() bool { return voter.reached(targetShard).index > change }) {
+		return false
+	}
+	for _, n := range w.nodes {
+		if n != candidate && n != voter {
+			n.crash()
+			n.loseLog()
+			n.start()
 		}
 	}
+	w.pd.newest().idle = false
+	rejected := false
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		isRejection := m.Shard == targetShard && m.Message.Type == raftpb.MsgPreVoteResp && m.Message.Reject
+		rejected = rejected || isRejection && l == link{voter.id, candidate.id}
+		return deliver
+	}
+	w.advance(400 * millisecond)
+	own := candidate.reportOf(targetShard)
+	return rejected && own.GetConfInLog() == change && own.GetConfIndex() < change && len(voter.reportOf(targetShard).GetPeers()) == 4
+}
+
+// successorSoughtAtQuorumChecks lets a store with a skewed clock lead, and hides its followers from it
+// for a tick after its election and after each quorum check. It must still transfer its leadership (R34a).
+func successorSoughtAtQuorumChecks(w *World) bool {
+	w.advance(100 * millisecond)
+	stray, _ := w.roles()
+	sane := w.mostSkew
+	stray.setClock(5000)
+	stray.crash()
+	electedAt, hidden := 0, 0
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		switch kind := m.Message.Type; {
+		case m.Shard != targetShard:
+		case electedAt == 0 && l.from != stray.id && kind == raftpb.MsgPreVote:
+			return drop
+		case electedAt == 0 && l.from == stray.id && kind == raftpb.MsgApp:
+			electedAt = stray.ticks
+		case electedAt != 0 && l.to == stray.id && (stray.ticks-electedAt+1)%electionTicks <= 2 && (kind == raftpb.MsgAppResp || kind == raftpb.MsgHeartbeatResp):
+			hidden++
+			return drop
+		}
+		return deliver
+	}
+	stray.start()
+	if !w.until(3*second, func() bool { return electedAt != 0 }) {
+		return false
+	}
+	w.mustYield(stray, sane)
+	return hidden > 0
 }
