@@ -12,6 +12,8 @@ type OpChange struct {
 	// Encoded is the op, and Code its code.
 	Encoded []byte
 	Code    collection.Code
+	// NowMs is the store's time at which it ran.
+	NowMs uint64
 	// Created is set if the head is that of a new collection, which replaces whatever the key held.
 	Created bool
 	Reply   collection.Reply
@@ -49,7 +51,7 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 		return nil
 	}
 	change := changeOf(c, &result, before)
-	change.Replaced = stored
+	change.Replaced, change.Op.NowMs = stored, e.Store.Now()
 	e.BytesWritten += len(result.Body)
 	for i := range result.Written {
 		e.BytesWritten += len(result.Written[i].Data)

@@ -46,6 +46,8 @@ type Machine struct {
 	shard ident.ShardID
 	peer  ident.PeerID
 	view  engine.View
+	// observer is nil unless the view is one.
+	observer Observer
 
 	state         State
 	conf          Configuration
@@ -70,6 +72,7 @@ type Machine struct {
 func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s State, c Configuration) *Machine {
 	s.Level = level.Of(s.Level)
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
+	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m

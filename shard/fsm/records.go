@@ -31,6 +31,9 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 func (s records) AllowsBlindWrites() bool { return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes }
 
 func (s records) Write(c effect.Change) (uint64, error) {
+	if s.m.observer != nil {
+		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, c)
+	}
 	if c.Record.IsHead() || c.Replaced.IsHead() {
 		err := s.m.writeCollection(&c)
 		return s.Version(), err

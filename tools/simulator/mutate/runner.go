@@ -99,7 +99,7 @@ func (m *mutant) check() error {
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
 
 // bySomeSeeds marks a patch that only one kind of seeds can find.
-var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions)\.$`)
+var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections)\.$`)
 
 // apply patches copies of the files and returns their names.
 func (m *mutant) apply() ([]string, error) {

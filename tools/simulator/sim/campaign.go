@@ -17,8 +17,10 @@ type Campaign struct {
 	Splits bool
 	// Transactions runs only seeds with transactions over shards: TransactionSeeds is added to From.
 	Transactions bool
-	Dir          string
-	Out          io.Writer
+	// Collections runs only seeds with collections: CollectionSeeds is added to From.
+	Collections bool
+	Dir         string
+	Out         io.Writer
 }
 
 // Bounds of a campaign's extra work.
@@ -27,6 +29,8 @@ const (
 	repeatEvery = 25
 	// Every nth seed is followed by one with splits and one with transactions over shards.
 	extraEvery = 4
+	// Every nth seed is followed by one with collections.
+	collectionsEvery = 8
 	// Porcupine's time limit per key.
 	porcupineBudget = 20 * time.Millisecond
 )
@@ -58,10 +62,10 @@ func (c *Campaign) Run() error {
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %d transactions decided, %d resolved and %d adopted, %d cuts, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %d transactions decided, %d resolved and %d adopted, %d cuts, %d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
-		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, float64(sum.Length)/float64(second), sum.Undecided)
+		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
 
@@ -72,11 +76,16 @@ func (c *Campaign) seeds() (all []uint64) {
 		from |= SplitSeeds
 	case c.Transactions:
 		from |= TransactionSeeds
+	case c.Collections:
+		from |= CollectionSeeds
 	}
 	for i := range c.Seeds {
 		all = append(all, from+i)
 		if from < TransactionSeeds && (i+1)%extraEvery == 0 {
 			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
+		}
+		if from < TransactionSeeds && (i+1)%collectionsEvery == 0 {
+			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds))
 		}
 	}
 	return all
@@ -114,6 +123,7 @@ func (r *Result) add(o *Result) {
 	r.Resolved += o.Resolved
 	r.Adopted += o.Adopted
 	r.Cuts += o.Cuts
+	r.CollectionCounts.add(o.CollectionCounts)
 	r.Length += o.Length
 	r.Undecided += o.Undecided
 }

@@ -115,6 +115,22 @@ func (h *history) key(k string) *keyHistory {
 	return kh
 }
 
+// changesOf returns the effects on a key, oldest first.
+func (h *history) changesOf(key string) (all []*effect) {
+	for _, sequence := range h.key(key).changes {
+		all = append(all, h.at(sequence))
+	}
+	return all
+}
+
+// newest returns the last effect on a key, or a deletion if it has none.
+func (h *history) newest(key string) *effect {
+	if changes := h.key(key).changes; len(changes) > 0 {
+		return h.at(changes[len(changes)-1])
+	}
+	return &effect{deleted: true}
+}
+
 // at returns the effect of a sequence, nil if there is none yet.
 func (h *history) at(sequence uint64) *effect {
 	if sequence == 0 || sequence > uint64(len(h.effects)) {
@@ -191,6 +207,9 @@ func (x *Checker) committed(n *node, t *touched) {
 		p = &progress{shard: n.shardIn(t.space)}
 		n.spaces[uint32(t.space)] = p
 	}
+	if x.world.collections != nil {
+		n.addObserved(t, p.sequence, state.Sequence)
+	}
 	if p.sequence+uint64(len(t.effects)) != state.Sequence {
 		x.world.fail("store %v, shard %v: %d effects lead from sequence %d to %d", n.id, p.shard, len(t.effects), p.sequence, state.Sequence)
 		return
@@ -242,7 +261,7 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 			x.world.fail("store %v, shard %v: the record at sequence %d has version %x: %v", n.id, p.shard, p.sequence, r.Version, err)
 			return
 		}
-		e.value, e.expiry, e.version = string(r.Value), r.Expiry, r.Version
+		e.value, e.expiry, e.version, e.typ = string(r.Value), r.Expiry, r.Version, r.Type
 	}
 	if was := h.at(p.sequence); was != nil {
 		if was.key != e.key || was.value != e.value || was.deleted != e.deleted {
@@ -255,7 +274,10 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 		return
 	}
 	e.at = x.world.now
-	if !isBankKey(e.key) { // the bank checks these at the end
+	switch {
+	case isCollectionKey(e.key):
+		x.world.collections.replay(h.newest(e.key), e)
+	case !isBankKey(e.key): // the bank checks these at the end
 		x.attribute(h, p, e, at.Time)
 	}
 	h.effects = append(h.effects, *e)

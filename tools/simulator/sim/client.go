@@ -73,6 +73,9 @@ func (c *client) draw() *operation {
 		}
 		return o
 	}
+	if c.useCollections(o) {
+		return o
+	}
 	if w.checker.transfers && w.odds(0.5) {
 		c.useAccounts(o)
 		return o
@@ -180,6 +183,12 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 
 // checkResponse checks a response at the moment the store sends it.
 func (a *attempt) checkResponse(n *node, from ident.ShardID, r *kvpb.Response) {
+	if c := a.operation.call; c != nil {
+		if r.GetError() == nil {
+			c.unsynced = append(c.unsynced, unsyncedResponse{n, from, n.reached(from).index, n.world.now})
+		}
+		return
+	}
 	if txn := r.GetTxn(); txn != nil {
 		a.client.world.checker.checkTransfer(a.operation, txn)
 	}
@@ -227,7 +236,8 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	if d.GetReason() == kvpb.Reason_REASON_NOT_AN_INTEGER {
 		w.fail("%v: %s", o, d.Message)
 	}
-	if w.now-o.began > o.retryTimeout() || c.stopped || o.kind == scan && !w.pd.records[a.to-1].Serves() {
+	lacksLevel := d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED && o.call != nil
+	if w.now-o.began > o.retryTimeout() || c.stopped || lacksLevel || o.kind == scan && !w.pd.records[a.to-1].Serves() {
 		if a.open {
 			a.end(unknown)
 			return

@@ -5,7 +5,7 @@
 // shards, injects faults, ends them, and expects every shard to become available.
 // The Checker compares each batch and response with the log order as it happens.
 // Porcupine then checks the clients' history without the log. Runs with transactions over
-// shards have other clients, and routers: see bank (txn.go).
+// shards have other clients, and routers: see bank (txn.go). For collections see collection.go.
 //
 // Where to add
 //
@@ -13,6 +13,7 @@
 //	a fault sequence   a func(*World), listed in World.scenario (scenarios.go)
 //	one around a split a func(*scene), listed in directedSplits (split_scene.go)
 //	one for a bank     a func(*bank), listed in bankScenarios (txn_scenarios.go)
+//	an op              collection_calls.go
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go

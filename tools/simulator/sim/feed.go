@@ -166,6 +166,9 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		if change.Length > keys.MaxChangeValue && change.Length == len(want.value) {
 			got.value = want.value // a router would read it
 		}
+		if change.Type == want.typ && got.value == want.shownValue() {
+			got.value = want.value // a change has no head
+		}
 		if !sameEffect(got, *want) {
 			w.fail("shard %v: the change at sequence %d is %v, and the effect was %v", c.shard, due, &got, want)
 		}

@@ -38,7 +38,7 @@ func (n *node) makeLoops() {
 	}
 	n.addLoop(syncerLoop, n.stepper.SyncIfRequested)
 	n.addLoop(recorderLoop, n.stepper.Record)
-	n.addLoop(readerLoop, n.stepper.Read)
+	n.addLoop(readerLoop, n.read)
 	if n.world.shape.splits {
 		n.addLoop(copierLoop, n.stepper.Copy)
 	}

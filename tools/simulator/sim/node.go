@@ -37,6 +37,10 @@ type node struct {
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 
+	// observed are the writes on collections that no batch has committed yet.
+	observed map[writeID]*effect
+	reading  bool // its reader is running
+
 	newest level.Level // of the release that it last started with
 
 	// The process; nil while it is down.
@@ -77,7 +81,7 @@ func newNode(w *World, id int, dir string) *node {
 	return &node{
 		world: w, id: ident.StoreID(id), engine: mem.New(mem.Options{}),
 		dir: filepath.Join(dir, fmt.Sprint(id)), spaces: map[uint32]*progress{},
-		rows: map[ident.ShardID]*localpb.Replica{}, leftAt: map[ident.PeerID]Time{},
+		rows: map[ident.ShardID]*localpb.Replica{}, leftAt: map[ident.PeerID]Time{}, observed: map[writeID]*effect{},
 	}
 }
 

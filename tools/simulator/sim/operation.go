@@ -22,6 +22,7 @@ type operation struct {
 	ttl     uint64 // of a put, in ms; 0: none
 
 	transfer *transfer // if the operation is sent as a transaction
+	call     *bankCall // if it only carries a call on collections
 
 	session *kvpb.Session // nil: it is sent once
 
@@ -97,6 +98,10 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	if o.number%4 == 0 { // short timeouts, so that some expire in a queue
 		r.TimeoutMs = uint32(1 + o.number/4%8)
 	}
+	if o.call != nil {
+		r.Call = o.call.request().Call
+		return r
+	}
 	if o.transfer != nil {
 		r.Call = &kvpb.Request_Txn{Txn: o.txn()}
 		return r
@@ -114,7 +119,7 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	case remove:
 		r.Call = &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: key, Condition: o.guard, ReturnPrevious: true}}
 	case scan:
-		r.Call = &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Reverse: o.number%2 == 0}}
+		r.Call = &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Reverse: o.number%2 == 0, WithTypes: true}}
 	case increment:
 		r.Call = &kvpb.Request_Increment{Increment: &kvpb.IncrementRequest{Key: key, Delta: int64(o.number)}}
 	}
@@ -131,6 +136,9 @@ type observation struct {
 
 // observed decodes the response.
 func (o *operation) observed() observation {
+	if o.call != nil {
+		return observation{}
+	}
 	switch a := o.answer.Answer.(type) {
 	case *kvpb.Response_Get:
 		if !a.Get.Found {

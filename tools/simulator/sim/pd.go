@@ -182,7 +182,10 @@ func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Sh
 		w.recovered++
 		w.checker.recovered(id, next.Formation)
 		if w.bank != nil {
-			w.bank.excuse(id, next.Formation)
+			w.excuse(w.bank.calls, id, next.Formation)
+		}
+		if w.collections != nil {
+			w.excuse(w.collections.calls, id, next.Formation)
 		}
 	case next.Generation == was.Generation:
 		p.checkDroppedStores(id, was.Stores, next.Stores)

@@ -15,6 +15,13 @@ func (x *Checker) noteBegin(o *operation) {
 
 // checkEnd checks the outcome of an operation.
 func (x *Checker) checkEnd(o *operation) {
+	if c := o.call; c != nil {
+		c.ended, c.outcome = o.ended, o.outcome
+		if o.outcome == answered {
+			c.answer = c.asTxn(o.answer)
+		}
+		return
+	}
 	if o.lossAllowed {
 		return
 	}
@@ -132,7 +139,7 @@ func (x *Checker) checkUnclaimed() {
 	}
 	for _, id := range x.world.shardIDs() {
 		for name, k := range x.history(id).keys {
-			if k.removes > open[k] && !isBankKey(name) {
+			if k.removes > open[k] && !isCheckedAtTheEnd(name) {
 				x.world.fail("key %q of shard %v was deleted %d times without a request", name, id, k.removes-open[k])
 			}
 		}

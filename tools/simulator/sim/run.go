@@ -39,6 +39,7 @@ type Result struct {
 	Undecided                  int  // keys for which porcupine ran out of time
 
 	TransactionCounts
+	CollectionCounts
 }
 
 // Run runs one seed. Runs must not overlap: they would share Raft's random source.
@@ -49,7 +50,7 @@ func Run(seed uint64, o Options) Result {
 	}
 	defer os.RemoveAll(dir)
 	w := newWorld(seed, filepath.Clean(dir), o.Trace)
-	scenario := w.withConsumers(w.scenario())
+	scenario := w.withConsumers(w.mixCollections(w.scenario()))
 	w.runEvent(func() { w.runPhases(scenario) })
 	r := w.result(scenario.name)
 	if w.failure == "" && o.PorcupineTimeout > 0 {
@@ -152,6 +153,9 @@ func (w *World) healAndCheck() {
 	if !w.until(availableTimeout, w.shardsAtLevel) {
 		w.fail("a replica is below level %d, %v after the last fault", w.releases.level, availableTimeout)
 	}
+	if w.collections != nil {
+		w.collections.settle()
+	}
 	w.checkConsumers()
 	w.checker.checkUnclaimed()
 }
@@ -245,6 +249,14 @@ func (w *World) result(scenario string) Result {
 		r.TransactionCounts = w.bank.counts
 		for _, c := range w.bank.calls {
 			r.count(c.outcome)
+		}
+	}
+	if x := w.collections; x != nil {
+		r.CollectionCounts = x.counts
+		for _, c := range x.calls {
+			if w.bank != nil { // otherwise an operation has carried it
+				r.count(c.outcome)
+			}
 		}
 	}
 	for _, id := range w.shardIDs() {

@@ -69,7 +69,7 @@ func (x *Checker) isAt(o *operation, h *history, sequence uint64, shown map[stri
 			return false
 		case there && at == all[name].expired:
 			return false
-		case there && (x.sequence(o.shard, s.version) != at || s.value != e.value):
+		case there && (x.sequence(o.shard, s.version) != at || s.value != e.shownValue()):
 			return false
 		}
 	}

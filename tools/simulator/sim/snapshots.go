@@ -281,6 +281,9 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 		return
 	}
 	defer view.Release()
+	if x.world.collections != nil {
+		defer x.world.collections.checkNodes(n, id, view, h.effects[:state.Sequence])
+	}
 	it, err := view.Iterate(keys.DataBounds(nil, nil))
 	if err != nil {
 		x.world.fail("store %v cannot read what it installs: %v", n.id, err)

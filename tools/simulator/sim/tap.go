@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -44,6 +45,11 @@ type effect struct {
 	operation  *operation // whose it is; nil for a delete not yet claimed
 	foreign    bool       // it only keeps the place of an effect on a key of another child
 	reaped     bool       // possibly removed by expiry, so it needs no operation
+
+	// For the keys of collections, where value may be a head.
+	typ      collection.Type
+	source   *opSource
+	contents *contents
 }
 
 // NewBatch returns a batch that remembers what is written to shards.
@@ -93,12 +99,17 @@ type tappedBatch struct {
 // dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
+// isTapped reports whether the writes of an engine key are effects. See addObserved for collections.
+func isTapped(key []byte) bool {
+	return key[0] == dataPrefix && !isCollectionKey(string(keys.UserKey(key)))
+}
+
 func (b *tappedBatch) Put(s engine.Space, key, value []byte) {
 	b.Batch.Put(s, key, value)
 	if s == engine.Local {
 		b.recordRow(key, value)
 	}
-	if t := b.touch(s); t != nil && key[0] == dataPrefix {
+	if t := b.touch(s); t != nil && isTapped(key) {
 		t.effects = append(t.effects, effect{key: string(keys.UserKey(key)), value: string(value)})
 	}
 }
@@ -108,7 +119,7 @@ func (b *tappedBatch) Delete(s engine.Space, key []byte) {
 	if s == engine.Local {
 		b.recordDeletedRow(key)
 	}
-	if t := b.touch(s); t != nil && key[0] == dataPrefix {
+	if t := b.touch(s); t != nil && isTapped(key) {
 		t.effects = append(t.effects, effect{key: string(keys.UserKey(key)), deleted: true})
 	}
 }

@@ -101,7 +101,7 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 	if w.odds(0.7) {
 		s.speedUp()
 	}
-	if w.odds(0.8) {
+	if w.odds(0.8) || w.seed >= CollectionSeeds {
 		w.releases.level = level.Newest
 	}
 	s.faultDuration = 700 * millisecond
@@ -179,7 +179,7 @@ func (b *bank) open(tellers int) {
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, b.pause), t.next)
 	}
-	if tellers > 0 && b.odds(0.4) {
+	if tellers > 0 && b.collections == nil && b.odds(0.4) {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, 100*millisecond), t.backUp)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -32,6 +34,12 @@ type bankCall struct {
 	// excused, and checked like one whose outcome is unknown.
 	unsynced []unsyncedResponse
 	excused  bool
+
+	// collections marks a call on collections. adds says which of its operations add elements, and
+	// nodes are those that it has fetched.
+	collections bool
+	adds        [maxOperations]bool
+	nodes       []*kvpb.CollectionNode
 }
 
 type callKind int
@@ -43,18 +51,23 @@ const (
 	keyScan // each key is read at its own moment
 	rangeDeletion
 	backupCut
+	nodeFetch // of the nodes that its op reads
 )
 
 // staleAge is what a stale read allows.
 const staleAge = 30 * millisecond
 
 func (c *bankCall) String() string {
-	text := fmt.Sprintf("call %d (%s", c.number, [...]string{"txn", "plain", "stale", "scan", "range deletion", "cut"}[c.kind])
+	text := fmt.Sprintf("call %d (%s", c.number, [...]string{"txn", "plain", "stale", "scan", "range deletion", "cut", "fetch"}[c.kind])
 	for _, compare := range c.txn.Compare {
 		text += fmt.Sprintf(" %s==%q", compare.Key, c.expected[compare.Condition])
 	}
 	for _, op := range c.txn.ThenOps {
 		switch w := write.Of(op.GetWrite()); {
+		case op.GetGet().GetOp() != nil:
+			text += fmt.Sprintf(" %s:%v", op.GetGet().Key, collection.CodeOf(op.GetGet().Op))
+		case w.Op == command.Collection:
+			text += fmt.Sprintf(" %s:%v", w.Key, collection.CodeOf(w.Value))
 		case op.GetGet() != nil:
 			text += fmt.Sprintf(" %s?", op.GetGet().Key)
 		default:
@@ -67,7 +80,7 @@ func (c *bankCall) String() string {
 func (c *bankCall) writes() bool { return c.kind == rangeDeletion || write.TxnWrites(c.txn) }
 
 func (c *bankCall) isTransfer() bool {
-	return c.writes() && len(c.txn.Compare) > 0 && isAccount(string(c.txn.Compare[0].Key))
+	return c.writes() && len(c.txn.Compare) > 0 && (c.collections || isAccount(string(c.txn.Compare[0].Key)))
 }
 
 // newCall numbers a call. The caller adds its operations.
@@ -82,6 +95,9 @@ func (b *bank) newCall(kind callKind) *bankCall {
 
 // drawCall draws the next call of a client.
 func (b *bank) drawCall() *bankCall {
+	if b.collections != nil {
+		return b.collections.drawCall()
+	}
 	switch x := b.rng.IntN(100); {
 	case x < 32:
 		return b.transfer(b.some(b.accounts, 2+b.rng.IntN(2)))
@@ -255,3 +271,6 @@ const (
 
 func isAccount(key string) bool { return strings.HasPrefix(key, accountPrefix) }
 func isBankKey(key string) bool { return isAccount(key) || strings.HasPrefix(key, notePrefix) }
+
+// isCheckedAtTheEnd reports whether the calls on a key are checked only against its final history.
+func isCheckedAtTheEnd(key string) bool { return isBankKey(key) || isCollectionKey(key) }

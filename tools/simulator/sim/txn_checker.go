@@ -26,33 +26,21 @@ type unsyncedResponse struct {
 }
 
 // excuse marks the calls whose results a recovery may have taken back.
-func (b *bank) excuse(id ident.ShardID, f *metapb.Formation) {
-	for _, c := range b.calls {
+func (w *World) excuse(calls []*bankCall, id ident.ShardID, f *metapb.Formation) {
+	for _, c := range calls {
 		for _, r := range c.unsynced {
 			lostPower := slices.ContainsFunc(r.by.powerLosses, func(l powerLoss) bool { return l.at >= r.at })
-			mayLose := c.kind == staleRead || lostPower && b.shape.sync != store.SyncAlways
+			mayLose := c.kind == staleRead || lostPower && w.shape.sync != store.SyncAlways
 			c.excused = c.excused || mayLose && r.shard == id && r.index > f.BaseIndex
 		}
 	}
 }
 
 // changes returns the effects on a key, oldest first.
-func (b *bank) changes(key string) (all []*effect) {
-	h := b.checker.history(b.shardOf(key))
-	for _, sequence := range h.key(key).changes {
-		all = append(all, h.at(sequence))
-	}
-	return all
-}
+func (b *bank) changes(key string) []*effect { return b.checker.history(b.shardOf(key)).changesOf(key) }
 
 // newest returns the last effect on a key.
-func (b *bank) newest(key string) *effect {
-	h := b.checker.history(b.shardOf(key))
-	if changes := h.key(key).changes; len(changes) > 0 {
-		return h.at(changes[len(changes)-1])
-	}
-	return &effect{deleted: true}
-}
+func (b *bank) newest(key string) *effect { return b.checker.history(b.shardOf(key)).newest(key) }
 
 // checkAnswer checks what an answer shows by itself.
 func (b *bank) checkAnswer(c *bankCall) {
@@ -134,13 +122,18 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 			each = append(each, &step{call: c, began: s.began, ended: s.ended, reads: []keyRead{r}})
 		}
 		return each
-	case staleRead: // a follower may also be ahead of its leader
-		s.began, s.ended = s.began-staleAge-Time(b.mostSkew-b.leastSkew+1)*millisecond, never
+	case staleRead:
+		b.allowStaleness(s)
 	case backupCut: // a restore drops what has expired
 		s.showsExpired = true
-	case transaction, plainCall:
+	case transaction, plainCall, nodeFetch:
 	}
 	return []*step{s}
+}
+
+// allowStaleness widens the time of a stale read. A follower may also be ahead of its leader.
+func (w *World) allowStaleness(s *step) {
+	s.began, s.ended = s.began-staleAge-Time(w.mostSkew-w.leastSkew+1)*millisecond, never
 }
 
 // answeredStep is what a call has read and written according to its answer.

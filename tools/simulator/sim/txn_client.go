@@ -3,6 +3,7 @@ package sim
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,7 +30,7 @@ func (t *teller) next() {
 	}
 	c := b.drawCall()
 	t.do(c, func() {
-		if c.writes() && c.kind == transaction && b.odds(0.3) {
+		if c.writes() && c.kind == transaction && !c.collections && b.odds(0.3) {
 			b.after(microsecond, func() { t.readBack(c) })
 			return
 		}
@@ -118,7 +119,7 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 		a.end(answered)
 	case d.Kind == kvpb.Kind_KIND_FAULT, d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT:
 		a.bank.fail("%v: %v", c, d)
-	case c.outcome == unknown && a.open == 0:
+	case d.ResultNotKept && c.outcome != answered, c.outcome == unknown && a.open == 0:
 		a.end(refused)
 	case sent == a.sent:
 		a.retry()
@@ -157,7 +158,7 @@ func (a *callRun) end(f outcome) {
 	c.ended, c.outcome = b.now, f
 	b.mark('O', uint64(c.number), uint64(f))
 	b.tracef("%v ends: %v", c, c.answer)
-	if f == answered && !c.options.Quiet {
+	if f == answered && !c.options.Quiet && !c.collections {
 		b.checkAnswer(c)
 	}
 	if first {
@@ -170,7 +171,7 @@ func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 	switch c.kind {
 	case transaction:
 		r.transact(c, c.request(), respond)
-	case plainCall, staleRead:
+	case plainCall, staleRead, nodeFetch:
 		step := r.stepFor(c.request())
 		step.Hash = partition.Of(write.TxnKey(c.txn))
 		r.launch(&flight{step: step, call: c, respond: respond})
@@ -194,6 +195,8 @@ func (c *bankCall) request() *kvpb.Request {
 	case c.kind == staleRead:
 		first.GetGet().Stale = &kvpb.Stale{MaxAgeMs: uint32(staleAge / millisecond)}
 		r.Call = &kvpb.Request_Get{Get: first.GetGet()}
+	case c.kind == nodeFetch:
+		r.Call = &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: first.GetGet().Key, Op: first.GetGet().Op}}
 	case c.kind == plainCall && reads:
 		r.Call = &kvpb.Request_Get{Get: first.GetGet()}
 	case c.kind == plainCall:
@@ -217,6 +220,11 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 		return a.Txn
 	case *kvpb.Response_Get:
 		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.Get}})
+	case *kvpb.Response_FetchNodes:
+		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.FetchNodes.Head}})
+		if c.outcome != answered || c.answer == nil { // a repeat may show another state
+			c.nodes = a.FetchNodes.Nodes
+		}
 	case *kvpb.Response_BatchWrite:
 		txn.Applied, txn.FailedOp = a.BatchWrite.Applied, math.MaxUint32
 		for _, each := range a.BatchWrite.Answers {
@@ -231,10 +239,8 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 
 // servePage scans or deletes the call's keys in one shard, and drops the others from the call.
 func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
-	route, prefix := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key), notePrefix
-	if isAccount(string(write.TxnKey(c.txn))) {
-		prefix = accountPrefix
-	}
+	route := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key)
+	prefix := strings.SplitAfter(string(write.TxnKey(c.txn)), "/")[0]
 	step := r.stepFor(&kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{Start: []byte(prefix), End: prefixEnd(prefix)}}})
 	if c.kind == rangeDeletion {
 		step.Request.Call = &kvpb.Request_DeletePage{DeletePage: &kvpb.DeletePageRequest{Start: []byte(prefix), End: prefixEnd(prefix), Limit: 2}}

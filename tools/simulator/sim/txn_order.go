@@ -36,6 +36,9 @@ type step struct {
 	writes       []keyWrite
 	// showsExpired allows it to read records that have expired.
 	showsExpired bool
+	// deletesBlindly allows it to read an absence that it causes itself, in a part that is finished
+	// after its end.
+	deletesBlindly bool
 
 	later   []*step
 	visited int
@@ -245,7 +248,7 @@ func (o *serialOrder) orderAbsence(s *step, key string) {
 		}
 		switch {
 		case !state.absent():
-		case state.effect != nil && state.effect.at > s.ended:
+		case state.effect != nil && state.effect.at > s.ended && !s.deletesBlindly:
 		case state.expired && !o.mayHaveExpired(state.effect, s.ended):
 		default:
 			candidates = append(candidates, at)

@@ -40,6 +40,10 @@ func bankScenarioOf(seed uint64) *bankScenario {
 	if seed < TransactionSeeds || seed >= SplitSeeds {
 		return nil
 	}
+	if seed >= CollectionSeeds {
+		all := collectionScenarios()
+		return &all[(seed-CollectionSeeds)%uint64(len(all))]
+	}
 	slot, scenes, random := int((seed-TransactionSeeds)%bankPeriod), bankScenes(), bankScenarios()
 	if slot < len(scenes) {
 		return &scenes[slot]

@@ -26,7 +26,8 @@ type World struct {
 	pd            *pd
 	checker       *Checker
 	membership    *membership
-	bank          *bank // nil in a run without transactions over shards
+	bank          *bank        // nil in a run without transactions over shards
+	collections   *collections // nil in a run without them
 
 	releases releases
 	splits   splits
@@ -58,6 +59,9 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	w.pd = newPD(w)
 	if w.shape.bank {
 		w.bank = newBank(w)
+	}
+	if w.shape.bank && seed >= CollectionSeeds {
+		w.collections = newCollections(w, fmt.Sprint("-", w.rng.IntN(1000)))
 	}
 	for id := 1; id <= w.shape.stores; id++ {
 		w.nodes = append(w.nodes, newNode(w, id, dir))

@@ -1,0 +1,199 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// CollectionSeeds is the first seed of the runs with collections. They are the upper half of those
+// with transactions over shards, whose routers they use.
+const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
+
+// collections is the workload on lists, sorted sets, hashes, sets and streams.
+//
+// Queues are only pushed to and popped from, and jobs move elements between them. Bags are also
+// trimmed, expire, and are deleted or overwritten by strings. The calls (collection_calls.go) come
+// from the tellers of a bank, or from the clients of an ordinary run, whose keys then share a tag.
+//
+// Three checks cover them:
+//
+//	collection_history.go   each write is run again on a copy in memory, and must give the same head
+//	collection_checker.go   each reply fits that copy, and the calls have a serial order
+//	collection_replicas.go  each replica has exactly the nodes of the copy, and no garbage in the end
+//
+// The copy uses package collection too, so these do not test what an op means. They test that
+// replication, batches, rollbacks, snapshots and splits change nothing about it.
+type collections struct {
+	*World
+	queues, bags []collectionKey
+	calls        []*bankCall
+
+	// mixed is set while the clients of an ordinary run make calls.
+	mixed bool
+	// mix has the weights of the kinds of calls.
+	mix collectionMix
+	// expiries names the call that has asked for each time of expiry, which no other may use.
+	expiries map[uint64]*bankCall
+
+	counts CollectionCounts
+}
+
+type collectionKey struct {
+	name string
+	typ  collection.Type
+}
+
+// CollectionCounts show how much a run has done with collections.
+type CollectionCounts struct {
+	Ops       int // that changed a collection
+	DeepTrees int // of these, those that left a tree of three levels or more
+	Popped    int // elements of queues
+	Overtaken int // reads during which the applier has committed
+	Woken     int // Waits that a write has ended
+}
+
+func (c *CollectionCounts) add(o CollectionCounts) {
+	c.Ops += o.Ops
+	c.DeepTrees += o.DeepTrees
+	c.Popped += o.Popped
+	c.Overtaken += o.Overtaken
+	c.Woken += o.Woken
+}
+
+// The prefixes of the keys.
+const (
+	queuePrefix = "queue/"
+	bagPrefix   = "bag/"
+)
+
+func isQueue(key string) bool         { return strings.HasPrefix(key, queuePrefix) }
+func isCollectionKey(key string) bool { return isQueue(key) || strings.HasPrefix(key, bagPrefix) }
+
+// newCollections makes keys that end in a suffix, which spreads them or is their tag.
+func newCollections(w *World, suffix string) *collections {
+	x := &collections{World: w, mix: everyCall, expiries: map[uint64]*bankCall{}}
+	for _, t := range []collection.Type{collection.List, collection.SortedSet} {
+		x.queues = append(x.queues, collectionKey{queuePrefix + t.String() + suffix, t})
+	}
+	for i := range 2 {
+		t := pick(w, collection.Hash, collection.Set, collection.SortedSet, collection.List, collection.Stream)
+		x.bags = append(x.bags, collectionKey{fmt.Sprint(bagPrefix, i, "-", t, suffix), t})
+	}
+	if w.odds(0.5) { // puts are blind only in a shard without expiries
+		x.mix.expire = 0
+	}
+	// Collections have many more records than a snapshot or a split of the other runs could carry in time.
+	w.shape.chunkBytes, w.shape.copyStepBytes = max(w.shape.chunkBytes, 16<<10), max(w.shape.copyStepBytes, 8<<10)
+	return x
+}
+
+func (x *collections) keys() []collectionKey { return slices.Concat(x.queues, x.bags) }
+
+func namesOf(keys []collectionKey) (names []string) {
+	for _, k := range keys {
+		names = append(names, k.name)
+	}
+	return names
+}
+
+// changes returns the effects on a key, oldest first.
+func (x *collections) changes(key string) []*effect { return x.historyOf(key).changesOf(key) }
+
+// newest returns the last effect on a key.
+func (x *collections) newest(key string) *effect { return x.historyOf(key).newest(key) }
+
+func (x *collections) historyOf(key string) *history {
+	if x.bank != nil {
+		return x.checker.history(x.bank.shardOf(key))
+	}
+	return x.checker.history(x.checker.home(targetShard, key))
+}
+
+// mixEvery is prime, so that the runs with collections are of all kinds.
+const mixEvery = 11
+
+// mixCollections gives the clients of some ordinary runs collections, once their random faults
+// begin. It must be called before the stores start.
+func (w *World) mixCollections(p scenario) scenario {
+	if w.shape.bank || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {
+		return p
+	}
+	w.collections = newCollections(w, "{c}")
+	act := p.act
+	p.name += ", with collections"
+	p.act = func(w *World) {
+		if act != nil {
+			act(w)
+		}
+		w.collections.mixed = true
+	}
+	return p
+}
+
+// useCollections may turn the operation of a client into a call on collections. Below their level,
+// a few such calls must be refused.
+func (c *client) useCollections(o *operation) bool {
+	w := c.world
+	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || w.releases.level < level.Collections && w.odds(0.9) {
+		return false
+	}
+	o.call = w.collections.drawCall()
+	o.shard, o.key, o.kind = targetShard, w.collections.queues[0].name, get
+	if o.call.writes() {
+		o.kind = put
+	}
+	return true
+}
+
+// collectionScenarios are those of the runs from CollectionSeeds on. Their number is odd, so that a
+// campaign that takes every eighth seed meets all.
+func collectionScenarios() []bankScenario {
+	queuesOnly := func(act func(*bank)) func(*bank) {
+		return func(b *bank) {
+			b.collections.mix = queueCalls
+			act(b)
+		}
+	}
+	return []bankScenario{
+		{name: "collections in chaos", act: (*bank).openWithFewFaults, chaos: true},
+		{name: "producers and consumers across splits", splits: true, act: queuesOnly(transactionsAcrossSplits)},
+		{name: "delete and recreate under readers", shape: slowAppliers, act: deleteUnderReaders},
+		{name: "collections with power failures", shape: anyPowerFailure, act: powerFailuresAfterSteps},
+		{name: "consumers that disconnect", act: queuesOnly(consumersThatDisconnect)},
+		{name: "collections and splits with aimed faults", splits: true, act: func(b *bank) { b.openWithFewFaults(); splitWithAimedFaults(b.World) }},
+		{name: "producers and consumers in chaos", act: queuesOnly((*bank).openWithFewFaults), chaos: true},
+		{name: "collections with skewed clocks", act: transactionsWithSkewedClocks},
+		{name: "collections with faults after steps", act: faultsAfterSteps},
+	}
+}
+
+// slowAppliers leaves committed writes for the middle of a read.
+func slowAppliers(_ *World, s *shape) {
+	s.speedUp()
+	s.applierDelay, s.readerDelay, s.quorumLoss = millisecond, 2*millisecond, false
+	s.faultDuration /= 2
+}
+
+// deleteUnderReaders fills, changes and deletes one bag while most calls read it. At times it has more
+// nodes than one Reclaim deletes.
+func deleteUnderReaders(b *bank) {
+	x := b.collections
+	x.mix, x.bags = readerCalls, x.bags[:1]
+	b.pause = 2 * millisecond
+	b.open(5)
+	b.advance(b.shape.faultDuration)
+}
+
+// consumersThatDisconnect loses responses and kills routers, while the stores have no faults. Every
+// Wait must then end soon after its key has changed.
+func consumersThatDisconnect(b *bank) {
+	b.openWithManyFaults()
+	for _, k := range b.collections.queues {
+		b.collections.keepWaiting(k.name)
+	}
+	b.advance(b.shape.faultDuration)
+}

@@ -1,0 +1,320 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// collectionMix has the weight of each kind of call.
+type collectionMix struct {
+	queue, move, readQueue                                 int
+	bag, fill, readBag, fetch, remove, expire, wipe, multi int
+}
+
+var (
+	everyCall   = collectionMix{queue: 14, move: 5, readQueue: 3, bag: 24, readBag: 14, fetch: 4, remove: 4, expire: 3, wipe: 1, multi: 20}
+	queueCalls  = collectionMix{queue: 60, move: 30, readQueue: 10}
+	readerCalls = collectionMix{bag: 30, fill: 2, readBag: 40, fetch: 15, remove: 6, multi: 4}
+)
+
+const (
+	// maxOperations bounds those of a call.
+	maxOperations = 16
+	// longQueue is the length from which a queue is mostly popped.
+	longQueue = 40
+	// fillElements is more than one Reclaim deletes, and they are more than a session keeps (C12).
+	fillElements = 280
+)
+
+// drawCall draws the next call of a client.
+func (x *collections) drawCall() *bankCall {
+	c := &bankCall{number: len(x.calls) + 1, kind: plainCall, began: x.now, txn: &kvpb.TxnRequest{NonAtomic: true}, collections: true}
+	x.calls = append(x.calls, c)
+	m, queue, bag := x.mix, pick(x.World, x.queues...), pick(x.World, x.bags...)
+	if x.bank == nil { // its clients have no router
+		m.wipe = 0
+	}
+	left := x.rng.IntN(m.queue + m.move + m.readQueue + m.bag + m.fill + m.readBag + m.fetch + m.remove + m.expire + m.wipe + m.multi)
+	drawn := func(weight int) bool {
+		left -= weight
+		return left < 0
+	}
+	switch {
+	case drawn(m.queue):
+		x.useQueue(c, queue)
+	case drawn(m.move):
+		x.move(c, queue)
+	case drawn(m.readQueue):
+		x.readKeys(c, x.queues)
+	case drawn(m.bag):
+		x.useBag(c, bag)
+	case drawn(m.fill):
+		x.addOp(c, bag.name, x.adding(c, bag.typ, fillElements, 260))
+	case drawn(m.readBag):
+		x.readKeys(c, x.bags)
+	case drawn(m.fetch):
+		c.kind = nodeFetch
+		x.addOp(c, bag.name, x.readAll(bag.typ))
+	case drawn(m.remove):
+		x.remove(c, bag)
+	case drawn(m.expire):
+		x.expire(c, bag)
+	case drawn(m.wipe):
+		c.kind = rangeDeletion
+		for _, k := range x.bags {
+			c.txn.ThenOps = append(c.txn.ThenOps, getOp(k.name))
+		}
+	default:
+		x.multi(c)
+	}
+	return c
+}
+
+// nextID is the number of the call's next operation, among those of all calls.
+func (c *bankCall) nextID() uint64 { return uint64(c.number*maxOperations + len(c.txn.ThenOps)) }
+
+// operationOf is the inverse of nextID.
+func (x *collections) operationOf(id uint64) (c *bankCall, index int) {
+	number := int(id / maxOperations)
+	if number < 1 || number > len(x.calls) {
+		x.fail("no client has sent operation %d", id)
+		return nil, 0
+	}
+	return x.calls[number-1], int(id % maxOperations)
+}
+
+// addOp gives an op its ID as the seed, and perhaps the time of a router with a slow clock.
+func (x *collections) addOp(c *bankCall, key string, op collection.Op) {
+	op.Seed = c.nextID()
+	if op.Time == 0 && x.odds(0.5) {
+		op.Time = x.clock() - uint64(x.rng.IntN(500))
+	}
+	request := write.OpRead([]byte(key), collection.AppendOp(nil, &op))
+	if op.Code.Writes() {
+		request = write.OpWrite([]byte(key), collection.AppendOp(nil, &op), 0)
+	}
+	c.txn.ThenOps = append(c.txn.ThenOps, write.ToTxn(request))
+}
+
+func (x *collections) useQueue(c *bankCall, k collectionKey) {
+	if long := x.length(k) >= longQueue; x.odds(0.5) && !long {
+		x.addOp(c, k.name, x.adding(c, k.typ, pick(x.World, 1, 1, 3, 12), 0))
+		return
+	}
+	x.addOp(c, k.name, popping(k.typ, pick(x.World, 1, 1, 2, 9)))
+}
+
+// length is that of a key's collection in the history.
+func (x *collections) length(k collectionKey) int {
+	s := x.newest(k.name).stored(0)
+	if !s.Exists || s.Type != k.typ {
+		return 0
+	}
+	n, err := collection.Len(s.Type, s.Body)
+	if err != nil {
+		x.fail("the head of %q: %v", k.name, err)
+	}
+	return int(n)
+}
+
+// move is the commit of a job that has moved an element to the other queue (C15).
+func (x *collections) move(c *bankCall, from collectionKey) {
+	head, pop := x.newest(from.name), popping(from.typ, 1)
+	seen, err := collection.Run(&pop, head.stored(0))
+	if err != nil || head.deleted {
+		x.useQueue(c, from)
+		return
+	}
+	c.kind, c.txn.NonAtomic = transaction, false
+	c.txn.Compare = []*kvpb.Compare{{Key: []byte(from.name), Condition: &kvpb.Condition{Is: &kvpb.Condition_Version{Version: head.version}}}}
+	x.addOp(c, from.name, pop)
+	c.txn.ThenOps[0].GetWrite().GetGeneric().Number = int64(seen.Reply.Checksum())
+	to := x.queues[0]
+	if to == from {
+		to = x.queues[1]
+	}
+	push := x.adding(c, to.typ, 1, 0)
+	push.Args = bulksOf(seen.Reply)
+	x.addOp(c, to.name, push)
+}
+
+// useBag adds one op that writes, unless the key holds a string, which is then often deleted.
+func (x *collections) useBag(c *bankCall, k collectionKey) {
+	if s := x.newest(k.name).stored(0); s.Exists && s.Type == collection.String && len(c.txn.ThenOps) == 0 && x.odds(0.7) {
+		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(k.name))
+		return
+	}
+	if length := x.length(k); length > x.rng.IntN(100) {
+		x.addOp(c, k.name, x.removing(k, length))
+		return
+	}
+	x.addOp(c, k.name, x.adding(c, k.typ, pick(x.World, 1, 4, 20), 0))
+}
+
+// remove deletes a bag, or writes a string over it without reading it (C9).
+func (x *collections) remove(c *bankCall, k collectionKey) {
+	op := blindDelete(k.name)
+	if x.odds(0.4) {
+		w := write.Write{Op: command.Put, Key: []byte(k.name), Value: fmt.Append(nil, "v", c.nextID())}
+		op = write.ToTxn(w.Request())
+	}
+	c.txn.ThenOps = append(c.txn.ThenOps, op)
+}
+
+func blindDelete(key string) *kvpb.TxnOp {
+	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: []byte(key)}}})
+}
+
+// expire must add the last operation of its call.
+func (x *collections) expire(c *bankCall, k collectionKey) {
+	at := x.clock() + uint64(x.rng.IntN(100))
+	for x.expiries[at] != nil {
+		at++
+	}
+	x.expiries[at] = c
+	request := &kvpb.ExpireRequest{Key: []byte(k.name), Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: at}}}
+	c.txn.ThenOps = append(c.txn.ThenOps, write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Expire{Expire: request}}))
+}
+
+// readKeys reads one of the keys, perhaps at a follower, or all at one moment.
+func (x *collections) readKeys(c *bankCall, all []collectionKey) {
+	switch n := x.rng.IntN(10); {
+	case n < 3:
+		c.kind = transaction
+	case n < 4 && x.bank != nil:
+		c.kind = staleRead
+		fallthrough
+	default:
+		all = []collectionKey{pick(x.World, all...)}
+	}
+	for _, k := range all {
+		x.addOp(c, k.name, pick(x.World, x.readAll(k.typ), x.readAll(k.typ), x.readSome(k.typ)))
+	}
+}
+
+// multi makes a transaction or a batch of several operations, also on one key. It may delete a bag
+// first, set an expiry last, or end with a write that fails and undoes all others.
+func (x *collections) multi(c *bankCall) {
+	c.kind, c.txn.NonAtomic = transaction, x.odds(0.5)
+	if x.odds(0.15) {
+		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(pick(x.World, x.bags...).name))
+	}
+	for range 2 + x.rng.IntN(3) {
+		switch k := pick(x.World, x.bags...); x.rng.IntN(6) {
+		case 0:
+			x.addOp(c, k.name, x.readSome(k.typ))
+		case 1:
+			x.useQueue(c, pick(x.World, x.queues...))
+		default:
+			x.useBag(c, k)
+		}
+	}
+	switch k := pick(x.World, x.bags...); {
+	case !c.txn.NonAtomic && x.odds(0.4):
+		never := &kvpb.Condition{Is: &kvpb.Condition_Version{Version: 1<<63 - 1}}
+		put := &kvpb.PutRequest{Key: []byte(k.name), Condition: never}
+		c.txn.ThenOps = append(c.txn.ThenOps, write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Put{Put: put}}))
+	case x.mix.expire > 0 && x.odds(0.15):
+		x.expire(c, k)
+	}
+}
+
+// element returns a unique element. Its ID follows the padding, so that the members of a sorted set
+// have long separators, and few of them make a deep tree.
+func element(c *bankCall, i, padding int) []byte {
+	return fmt.Appendf(nil, "%s#%d.%d", strings.Repeat("x", padding), c.nextID(), i)
+}
+
+func elementID(element []byte) string { return string(element[bytes.IndexByte(element, '#')+1:]) }
+
+// adding returns an op that adds new elements, with the given padding or a random one.
+func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
+	c.adds[len(c.txn.ThenOps)] = true
+	if padding == 0 {
+		padding = pick(x.World, 10, 200, 200, 300) // the last makes a node of each value
+	}
+	op := collection.Op{Code: [...]collection.Code{
+		collection.Hash: collection.HSet, collection.Set: collection.SAdd, collection.SortedSet: collection.ZAdd,
+		collection.List: collection.LPush, collection.Stream: collection.XAdd,
+	}[t]}
+	if t == collection.Stream {
+		op.Flags, op.Ints = collection.XAutoID, make([]int64, 5)
+	}
+	for i := range count {
+		switch t {
+		case collection.Hash, collection.Stream: // some fields of a hash are overwritten
+			op.Args = append(op.Args, fmt.Append(nil, "field", x.rng.IntN(max(60, 20*count))))
+		case collection.SortedSet:
+			op.Ints = append(op.Ints, collection.FromFloat(float64(x.rng.IntN(2))))
+		default:
+		}
+		op.Args = append(op.Args, element(c, i, padding))
+	}
+	return op
+}
+
+func popping(t collection.Type, count int) collection.Op {
+	op := collection.Op{Code: collection.RPop, Ints: []int64{int64(count)}}
+	if t == collection.SortedSet {
+		op.Code = collection.ZPopMin
+	}
+	return op
+}
+
+// removing returns an op that removes some of a bag's elements, or whole subtrees, or all.
+func (x *collections) removing(k collectionKey, length int) collection.Op {
+	some := int64(pick(x.World, 1, 3, 1+x.rng.IntN(length), length))
+	switch k.typ {
+	case collection.Hash:
+		op := collection.Op{Code: collection.HDel}
+		for range some {
+			op.Args = append(op.Args, fmt.Append(nil, "field", x.rng.IntN(400)))
+		}
+		return op
+	case collection.Set:
+		return collection.Op{Code: collection.SPop, Ints: []int64{some}}
+	case collection.SortedSet:
+		return pick(x.World, popping(k.typ, int(some)), collection.Op{Code: collection.ZRemRangeByRank, Ints: []int64{1, some}})
+	case collection.List:
+		return pick(x.World, popping(k.typ, int(some)), collection.Op{Code: collection.LTrim, Ints: []int64{some, -1}})
+	default:
+		return collection.Op{Code: collection.XTrim, Flags: collection.XMaxLen, Ints: []int64{max(0, int64(length)-some), 0, 0}}
+	}
+}
+
+func (x *collections) readAll(t collection.Type) collection.Op {
+	switch t {
+	case collection.Hash:
+		return collection.Op{Code: collection.HGetAll}
+	case collection.Set:
+		return collection.Op{Code: collection.SMembers}
+	case collection.SortedSet:
+		return collection.Op{Code: collection.ZRange, Ints: []int64{0, -1}}
+	case collection.List:
+		return collection.Op{Code: collection.LRange, Ints: []int64{0, -1}}
+	default:
+		return collection.DumpOp(0)
+	}
+}
+
+// readSome returns an op with a short reply.
+func (x *collections) readSome(t collection.Type) collection.Op {
+	switch t {
+	case collection.Hash:
+		return collection.Op{Code: collection.HRandField, Flags: collection.HashWithValues, Ints: []int64{3}}
+	case collection.Set:
+		return collection.Op{Code: collection.SRandMember, Ints: []int64{3}}
+	case collection.SortedSet:
+		return collection.Op{Code: collection.ZRandMember, Ints: []int64{3}}
+	case collection.List:
+		return collection.Op{Code: collection.LIndex, Ints: []int64{x.rng.Int64N(20)}}
+	default:
+		return collection.Op{Code: collection.XLen}
+	}
+}

@@ -1,0 +1,316 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// callCheck checks the calls on collections against the final histories.
+//
+// Each effect names its call and operation, so a write that is lost, doubled or half applied shows
+// at once. A reply must be the one that the op gives on the copy of the state that it has found.
+// What remains is the order, for which each call becomes a step (txn_order.go). All effects of a
+// call on a key count as one state there, which is named after the call.
+type callCheck struct {
+	*collections
+	own    map[operationID]*effect
+	before map[*effect]*effect // the key's previous effect; nil for none
+	// states are by key, and names by the last effect of each.
+	states    map[string][]*effect
+	names     map[*effect]string
+	writes    map[*bankCall][]keyWrite
+	byVersion map[keyVersion]*effect
+}
+
+type operationID struct {
+	call  *bankCall
+	index int
+}
+
+type keyVersion struct {
+	key     string
+	version uint64
+}
+
+func (x *collections) checkCalls() {
+	k := &callCheck{
+		collections: x, own: map[operationID]*effect{}, before: map[*effect]*effect{}, states: map[string][]*effect{},
+		names: map[*effect]string{}, writes: map[*bankCall][]keyWrite{}, byVersion: map[keyVersion]*effect{},
+	}
+	for _, key := range x.keys() {
+		k.index(key.name)
+	}
+	var steps []*step
+	for _, c := range x.calls {
+		steps = append(steps, k.stepsOf(c)...)
+	}
+	if x.failure != "" {
+		return
+	}
+	x.checkSerialOrder(steps, namesOf(x.keys()), func(key string) []*effect { return k.states[key] }, x.mayDelete)
+	x.checkEachElementOnce()
+}
+
+// index lists the effects and states of a key.
+func (k *callCheck) index(key string) {
+	var previous, first *effect // first is that of the current call
+	changes := k.changes(key)
+	for i, e := range changes {
+		c := e.contents.call
+		id := operationID{c, e.contents.index}
+		if c != nil && k.own[id] != nil {
+			k.fail("operation %d of %v took effect twice", id.index, c)
+		}
+		k.own[id], k.before[e], k.byVersion[keyVersion{key, e.version}] = e, previous, e
+		if c == nil || previous == nil || previous.contents.call != c {
+			first = e
+		}
+		previous = e
+		goesOn := c != nil && i+1 < len(changes) && changes[i+1].contents.call == c
+		if goesOn || c != nil && e.deleted && !first.contents.found {
+			continue
+		}
+		state := &effect{key: key, deleted: e.deleted, expiry: e.expiry, version: e.version, at: e.at}
+		if !e.deleted {
+			state.value = fmt.Sprint("the state of call ", c.number)
+		}
+		k.names[e], k.states[key] = state.value, append(k.states[key], state)
+		if c != nil {
+			k.writes[c] = append(k.writes[c], keyWrite{key: key, value: state.value})
+		}
+	}
+}
+
+// readOf is the read of a step that has found an effect, or nil.
+func (k *callCheck) readOf(key string, e *effect) keyRead {
+	if e == nil {
+		return keyRead{key: key}
+	}
+	name, whole := k.names[e]
+	if !whole {
+		name = fmt.Sprint("the middle of call ", e.contents.call.number)
+	}
+	return keyRead{key: key, value: name}
+}
+
+func (k *callCheck) stepsOf(c *bankCall) []*step {
+	s := &step{call: c, began: c.began, ended: c.ended, writes: k.writes[c]}
+	tookEffect := false
+	for i := range c.txn.ThenOps {
+		tookEffect = tookEffect || k.own[operationID{c, i}] != nil
+	}
+	known := c.outcome == answered && !c.excused
+	switch {
+	case c.outcome == refused || known && !(c.answer.Succeeded && c.answer.Applied):
+		if tookEffect {
+			k.fail("%v took effect, and was refused or answered with %v", c, c.answer)
+		}
+		k.checkRollback(c)
+		return nil
+	case !known && !tookEffect:
+		return nil
+	case !known:
+		s.ended = never
+	case c.answersDiffer:
+		k.fail("%v was repeated in its session, and got two different results", c)
+	case c.kind == rangeDeletion:
+		var each []*step
+		for _, op := range c.txn.ThenOps {
+			each = append(each, &step{call: c, began: c.began, ended: c.ended, reads: []keyRead{{key: keyOf(op)}}})
+		}
+		return each
+	case c.kind == staleRead:
+		k.allowStaleness(s)
+	}
+	found := map[string]*effect{} // what the call has left under a key; nil if it is absent
+	for i := range c.txn.ThenOps {
+		k.follow(s, i, known && !c.options.Quiet, found)
+	}
+	return []*step{s}
+}
+
+// checkRollback checks that a transaction which was rolled back has an operation that fails.
+func (k *callCheck) checkRollback(c *bankCall) {
+	if c.outcome == refused || !c.answer.Succeeded || int(c.answer.FailedOp) >= len(c.answer.Answers) {
+		return
+	}
+	op, answer := c.txn.ThenOps[c.answer.FailedOp], write.FromTxn(c.answer.Answers[c.answer.FailedOp])
+	reply, _ := write.ReplyOf(answer) // a put has none
+	isError := len(reply) > 0 && collection.Reply(reply).Decode().Kind == collection.KindError
+	mayFail := op.GetWrite().GetPut().GetCondition() != nil || op.GetWrite().GetExpire() != nil
+	if !mayFail && (isQueue(keyOf(op)) || !isError) {
+		k.fail("%v was rolled back for no reason: %v", c, answer)
+	}
+}
+
+// follow adds what an operation has read to the step of a call that has applied, and checks its
+// answer if it has one.
+func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]*effect) {
+	c := s.call
+	op, e := c.txn.ThenOps[index], k.own[operationID{c, index}]
+	key, w := keyOf(op), write.Of(op.GetWrite())
+	_, touched := found[key]
+	switch {
+	case e != nil && e.key != key:
+		k.fail("operation %d of %v took effect on %q", index, c, e.key)
+	case e != nil:
+		if before := k.before[e]; !touched && e.contents.found {
+			s.reads = append(s.reads, k.readOf(key, before))
+		} else if !touched && e.contents.op != nil {
+			s.reads = append(s.reads, k.readOf(key, nil))
+		}
+		found[key] = e
+		if hasAnswer {
+			k.checkEffectAnswer(c, index, e)
+		}
+	case w.Op == command.Delete:
+		s.reads = append(s.reads, k.readOf(key, nil))
+		s.deletesBlindly, found[key] = c.kind == transaction, nil
+	case w.Op == command.Put, c.options.Quiet, !hasAnswer && !c.txn.NonAtomic && c.adds[index]:
+		k.fail("%v has applied, and its operation %d is missing", c, index)
+	case !hasAnswer:
+	case w.Op == command.Expire:
+		if len(c.txn.ThenOps) == 1 { // it has found nothing, or has deleted the key
+			s.reads = append(s.reads, k.readOf(key, nil))
+		}
+	default:
+		k.checkRead(s, index, found)
+	}
+}
+
+// checkEffectAnswer checks the answer to an operation that has written.
+func (k *callCheck) checkEffectAnswer(c *bankCall, index int, e *effect) {
+	result := write.ResultOf(c.answer.Answers[index].GetWrite())
+	versioned := e.deleted || result.Version == e.version || result.Version == 0 && c.kind == transaction
+	reply := string(e.contents.reply)
+	if c.txn.ThenOps[index].GetWrite().GetGeneric().GetNumber() != 0 { // the op has brought the checksum of its reply
+		reply = ""
+	}
+	if !result.Applied || !versioned || result.Text != reply {
+		k.fail("operation %d of %v is answered with version %d and %.200q, and has written version %d with the reply %.200q",
+			index, c, result.Version, result.Text, e.version, reply)
+	}
+}
+
+// checkRead checks the answer to an op that has changed nothing, or to a fetch of nodes.
+func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
+	c := s.call
+	op, answer := c.txn.ThenOps[index], c.answer.Answers[index]
+	key, result := keyOf(op), write.ResultOf(answer.GetWrite())
+	encoded, exists, version := write.Of(op.GetWrite()).Value, result.Existed, result.Version
+	if get := op.GetGet(); get != nil {
+		encoded, exists, version = get.Op, answer.GetGet().GetFound(), answer.GetGet().GetVersion()
+	}
+	state, touched := found[key]
+	switch {
+	case touched:
+	case exists && version == 0 && c.kind == transaction: // a write outside the home may have no version
+		return
+	case exists && k.byVersion[keyVersion{key, version}] == nil:
+		k.fail("%v shows version %d of %q, which the key never had", c, version, key)
+		return
+	case exists:
+		state = k.byVersion[keyVersion{key, version}]
+		fallthrough
+	default:
+		s.reads = append(s.reads, k.readOf(key, state))
+		found[key] = state
+	}
+	if c.kind == nodeFetch {
+		k.checkFetched(c, state)
+		return
+	}
+	parsed, _ := collection.ParseOp(encoded) // Run refuses a bad one
+	want, err := collection.Run(&parsed, state.stored(0))
+	reply, refusal := write.ReplyOf(write.FromTxn(answer))
+	switch {
+	case err != nil || refusal != nil:
+		k.fail("operation %d of %v fails: %v %v", index, c, refusal, err)
+	case want.Effect != collection.Unchanged:
+		k.fail("operation %d of %v was acknowledged, and its change of %q is missing", index, c, key)
+	case !bytes.Equal(reply, want.Reply):
+		k.fail("operation %d of %v has the reply %.200q, and version %d of %q gives %.200q", index, c, reply, version, key, want.Reply)
+	}
+}
+
+// checkFetched checks that the head and the nodes of a fetch belong to one state (C14).
+func (k *callCheck) checkFetched(c *bankCall, state *effect) {
+	if state == nil {
+		return
+	}
+	differs := func(n *kvpb.CollectionNode) bool { return !bytes.Equal(n.Data, state.contents.nodes[n.Number]) }
+	if string(c.answer.Answers[0].GetGet().Value) != state.value || slices.ContainsFunc(c.nodes, differs) {
+		k.fail("%v has a head or a node that version %d does not have", c, state.version)
+	}
+}
+
+// mayDelete reports whether a call can have caused a deletion that no op has made.
+func (x *collections) mayDelete(e *effect) bool {
+	deletes := func(op *kvpb.TxnOp) bool {
+		kind := write.Of(op.GetWrite()).Op
+		return keyOf(op) == e.key && (kind == command.Delete || kind == command.Expire)
+	}
+	return !isQueue(e.key) && slices.ContainsFunc(x.calls, func(c *bankCall) bool {
+		over := c.outcome == answered && !c.excused && c.kind != transaction && c.ended < e.at
+		return c.began <= e.at && c.outcome != refused && !over && (c.kind == rangeDeletion || slices.ContainsFunc(c.txn.ThenOps, deletes))
+	})
+}
+
+// checkEachElementOnce checks that each element of the queues was popped as often as it was pushed,
+// but for one copy that a queue still has. Unlike the other checks, it does not trust package collection.
+func (x *collections) checkEachElementOnce() {
+	balance := map[string]int{}
+	for _, queue := range x.queues {
+		for _, e := range x.changes(queue.name) {
+			for _, arg := range e.contents.op.Args {
+				balance[elementID(arg)]++
+			}
+			for _, element := range bulksOf(e.contents.reply) {
+				balance[elementID(element)]--
+				x.counts.Popped++
+			}
+		}
+	}
+	left := map[string]int{}
+	for _, queue := range x.queues {
+		all := x.readAll(queue.typ)
+		result, err := collection.Run(&all, x.newest(queue.name).stored(0))
+		if err != nil {
+			x.fail("the copy of %q cannot be read: %v", queue.name, err)
+		}
+		for _, element := range bulksOf(result.Reply) {
+			left[elementID(element)]++
+		}
+	}
+	for id := range left {
+		if _, pushed := balance[id]; !pushed {
+			x.fail("a queue has element %s, which was never pushed", id)
+		}
+	}
+	for id, n := range balance {
+		if n != left[id] || n > 1 {
+			x.fail("element %s was pushed %d times more than it was popped, and the queues have it %d times", id, n, left[id])
+		}
+	}
+}
+
+// bulksOf returns the strings in a reply.
+func bulksOf(reply collection.Reply) (bulks [][]byte) {
+	for len(reply) > 0 {
+		var v collection.Value
+		if v, reply = reply.Next(); v.Kind == collection.KindBulk {
+			bulks = append(bulks, v.Bytes)
+		}
+	}
+	return bulks
+}
+
+func keyOf(op *kvpb.TxnOp) string {
+	return string(write.TxnKey(&kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{op}}))
+}
