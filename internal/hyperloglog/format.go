@@ -62,7 +62,9 @@ func isSketch(value []byte) bool {
 func (s *Sketch) mergeSparse(runs []byte) error {
 	index := 0
 	for len(runs) > 0 {
-		first, rank, length := runs[0], uint8(0), 0
+		var rank uint8
+		var length int
+		first := runs[0]
 		runs = runs[1:]
 		switch {
 		case first&rankRun != 0:

@@ -95,12 +95,14 @@ func parseBitFields(args [][]byte) (fields []bitField, errText string) {
 // parse reads the type, the offset and the operand.
 func (f *bitField) parse(args [][]byte) (rest [][]byte, errText string) {
 	digits, signed := bytes.CutPrefix(args[0], []byte("i"))
-	unsigned := false
-	if !signed {
-		digits, unsigned = bytes.CutPrefix(args[0], []byte("u"))
+	widest := int64(64)
+	if rest, unsigned := bytes.CutPrefix(args[0], []byte("u")); unsigned {
+		digits, widest = rest, 63
+	} else if !signed {
+		return nil, errBitFieldType
 	}
 	width, ok := parseInt(digits)
-	if !ok || width < 1 || !(signed && width <= 64 || unsigned && width <= 63) {
+	if !ok || width < 1 || width > widest {
 		return nil, errBitFieldType
 	}
 	f.signed, f.width = signed, width

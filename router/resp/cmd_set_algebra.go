@@ -108,14 +108,19 @@ type sizedSet struct {
 }
 
 // measureSets also checks the type of every key, as Redis does even if the result is plainly empty.
-func measureSets(k *composer, keys [][]byte) ([]sizedSet, error) {
-	sets := make([]sizedSet, len(keys))
+// After the first key it leaves out repetitions, which would only repeat work.
+func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
+	seen := map[string]bool{}
 	for i, key := range keys {
+		if seen[string(key)] {
+			continue
+		}
+		seen[string(key)] = i > 0
 		size, err := k.run(key, collection.Op{Code: collection.SCard})
 		if err != nil {
 			return nil, err
 		}
-		sets[i] = sizedSet{key, size.Int}
+		sets = append(sets, sizedSet{key, size.Int})
 	}
 	return sets, nil
 }
