@@ -188,6 +188,20 @@ func TestAnExpiryThatPassesBeforeTheCommitRemovesWhatWasAddedAfterIt(t *testing.
 	})
 }
 
+func TestAnOpKeepsItsTimeUntilTheCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		add := collection.Op{Code: collection.XAdd, Flags: collection.XAutoID, Ints: make([]int64, 5), Args: [][]byte{[]byte("f"), []byte("v")}}
+		err := <-c.start("a", func(tx *Tx) error {
+			defer time.Sleep(10 * time.Millisecond) // a slow job, on the fake clock
+			return sends(write.OpWrite([]byte("a"), collection.AppendOp(nil, &add), 0))(tx)
+		})
+		if entries := valueOf(c.data.Do(opOn("a", collection.XLen))).Int; err != nil || entries != 1 {
+			t.Errorf("%v, and the stream has %d entries", err, entries)
+		}
+	})
+}
+
 func TestAfterARollbackOnlyTheJobThatCausedItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

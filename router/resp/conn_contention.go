@@ -63,7 +63,7 @@ func (c *conn) startOps(r *kvpb.Request, respond func(*kvpb.Response)) {
 		}
 		respond(result.Response)
 	}
-	if t.writesQueuedKeys() {
+	if c.batch.observe == nil && t.writesQueuedKeys() { // WATCH needs versions, which a job's results lack
 		t.runAsJob()
 		return
 	}
