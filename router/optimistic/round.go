@@ -10,9 +10,17 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
-// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
-const maxRunTime = 20 * time.Millisecond
+const (
+	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
+	// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
+	maxRunTime = 20 * time.Millisecond
+	// runTimePerJob extends that for each job that has run. A commit over shards costs more than
+	// that, so many quick jobs are better off in one round.
+	runTimePerJob = 2 * time.Millisecond
+)
+
+// runTime is how long so many jobs may take.
+func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*runTimePerJob }
 
 // abandonAfter is how long a job waits for a caller that has left. Some clients send a script and
 // close at once, or close only their sending side.
@@ -162,7 +170,7 @@ func (r *round) postponeAllBut(hash partition.Hash) {
 func (r *round) runJobs(tx *Tx) error {
 	began, rest, waits := time.Now(), r.jobs, tx.waits
 	r.jobs = r.jobs[:0]
-	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < maxRunTime); rest = rest[1:] {
+	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < runTime(len(r.jobs))); rest = rest[1:] {
 		j := rest[0]
 		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone) {
 			break

@@ -57,13 +57,16 @@ func (tx *Tx) scoutAhead(jobs []*Job) {
 func (tx *Tx) tryJobs(jobs []*Job) {
 	tx.runner.running <- struct{}{}
 	defer func() { <-tx.runner.running }()
-	ctx, cancel := context.WithTimeout(context.Background(), maxRunTime)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	fruitless := 0
-	for _, j := range jobs {
+	timeout := time.AfterFunc(maxRunTime, cancel)
+	defer timeout.Stop()
+	began, fruitless := time.Now(), 0
+	for i, j := range jobs {
 		if j.Scout == nil {
 			continue
 		}
+		timeout.Reset(runTime(i) - time.Since(began))
 		before := len(tx.scout.missed)
 		tx.job, tx.Found = j, nil
 		err := j.Scout(ctx, tx)
