@@ -283,7 +283,7 @@ func (g *group) redeliver(name []byte, after StreamID, count int64) {
 
 // advance moves the group to the next entry. first is the ID of the stream's first one.
 func (g *group) advance(id, first StreamID) {
-	if g.read != unknownRead && !g.hasGapsFrom(id, first) {
+	if g.read != unknownRead && !g.delivered.less(first) && !g.hasGapsFrom(g.delivered, first) {
 		g.read++
 	} else if g.added() != 0 {
 		g.read = g.addedUpTo(id, first)
@@ -294,10 +294,12 @@ func (g *group) advance(id, first StreamID) {
 // lag counts the entries that were added after the group's position, if that is possible.
 func (g *group) lag() (lag int64, known bool) {
 	first, read := g.firstID(), g.read
-	if g.added() == 0 {
+	switch {
+	case g.added() == 0, g.length() == 0:
 		return 0, true
-	}
-	if read == unknownRead || g.hasGapsFrom(g.delivered, first) {
+	case g.delivered.less(first) && g.maxDeleted().less(first):
+		return int64(g.length()), true
+	case read == unknownRead, g.hasGapsFrom(g.delivered, first):
 		read = g.addedUpTo(g.delivered, first)
 	}
 	return g.added() - read, read != unknownRead
