@@ -1,0 +1,112 @@
+package redistest
+
+import (
+	"bufio"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// isRedis70 reports whether the program that Redis starts is of that release.
+var isRedis70 = sync.OnceValue(func() bool {
+	version, _ := exec.Command("redis-server", "--version").Output() // it has run before
+	return strings.Contains(string(version), " v=7.0.")
+})
+
+// node is a parsed reply: a value, or the type and the items of an aggregate.
+type node struct {
+	text  string
+	items []node
+}
+
+func parseNode(raw string) node {
+	if raw == "" || !strings.Contains("*%~", raw[:1]) || strings.HasPrefix(raw, "*-1") {
+		return node{text: raw}
+	}
+	_, rest, _ := strings.Cut(raw, "\r\n")
+	n := node{text: raw[:1]}
+	for in := bufio.NewReader(strings.NewReader(rest)); ; {
+		var item []byte
+		if readAnswer(in, &item) != nil {
+			return n
+		}
+		n.items = append(n.items, parseNode(string(item)))
+	}
+}
+
+func (n node) equal(other node) bool {
+	return n.text == other.text && slices.EqualFunc(n.items, other.items, node.equal)
+}
+
+// name is the text of a bulk.
+func (n node) name() string {
+	_, name, _ := strings.Cut(strings.TrimSuffix(n.text, "\r\n"), "\r\n")
+	return name
+}
+
+// sameStreamReplies ignores times, the fields about the radix tree, and what Redis 7.0 does otherwise
+// than 7.2.
+func sameStreamReplies(name, redis, ours string) bool {
+	const unbalanced = "-ERR Unbalanced "
+	theirs, mine := parseNode(redis), parseNode(ours)
+	switch name {
+	case "xread", "xreadgroup":
+		return strings.HasPrefix(redis, unbalanced+"XREAD") && strings.HasPrefix(ours, unbalanced)
+	case "xpending":
+		return withoutTimes(theirs).equal(withoutTimes(mine))
+	case "xinfo":
+		return comparableInfo(theirs, isRedis70()).equal(comparableInfo(mine, isRedis70()))
+	}
+	return false
+}
+
+// withoutTimes clears the time in each pending entry of a list.
+func withoutTimes(list node) node {
+	for _, entry := range list.items {
+		if at := len(entry.items) - 2; at > 0 && strings.HasPrefix(entry.items[at].text, ":") {
+			entry.items[at].text = ":"
+		}
+	}
+	return list
+}
+
+// comparableInfo reduces a reply of XINFO. old is set for Redis 7.0, which has no active times, creates
+// no consumer that gets nothing, and miscounts a group's entries after deletions.
+func comparableInfo(n node, old bool) node {
+	reduced := node{text: n.text}
+	if len(n.items) == 0 || n.items[0].name() != "name" && n.items[0].name() != "length" {
+		for _, item := range n.items {
+			if !old || !isIdleConsumer(item) {
+				reduced.items = append(reduced.items, comparableInfo(item, old))
+			}
+		}
+		return reduced
+	}
+	for pair := range slices.Chunk(n.items, 2) {
+		field, value := pair[0].name(), pair[len(pair)-1]
+		switch {
+		case old && slices.Contains(strings.Fields("inactive active-time entries-read lag"), field):
+			continue
+		case value.text == ":-1\r\n":
+		case slices.Contains(strings.Fields("radix-tree-keys radix-tree-nodes idle inactive seen-time active-time"), field),
+			old && field == "consumers" && value.text[0] == ':':
+			value = node{text: value.text[:1]}
+		case field == "pending":
+			value = withoutTimes(value)
+		default:
+			value = comparableInfo(value, old)
+		}
+		reduced.items = append(reduced.items, pair[0], value)
+	}
+	return reduced
+}
+
+// isIdleConsumer reports whether n describes a consumer without pending entries.
+func isIdleConsumer(n node) bool {
+	fields := map[string]string{}
+	for pair := range slices.Chunk(n.items, 2) {
+		fields[pair[0].name()] = pair[len(pair)-1].text
+	}
+	return fields["idle"] != "" && fields["pending"] == ":0\r\n" || fields["seen-time"] != "" && fields["pel-count"] == ":0\r\n"
+}
