@@ -14,7 +14,7 @@ const maxLeadingKeys = 64
 
 // Job is one transaction.
 type Job struct {
-	// Context is the parent of the contexts of Run.
+	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
 	Context context.Context
 	User    string
 	// Keys are those that Run is expected to use; it may use any others. The jobs of a user whose

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
@@ -32,6 +34,9 @@ func (tx *Tx) run(j *Job) error {
 }
 
 func (tx *Tx) runOnce(j *Job) error {
+	if j.Context.Err() != nil {
+		return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled while it waited; nothing was written")
+	}
 	tx.runner.running <- struct{}{}
 	defer func() { <-tx.runner.running }()
 	ctx, cancel := context.WithCancelCause(j.Context)

@@ -70,6 +70,8 @@ func clientCommand() command {
 	kill := sub("kill", -3, admin, "2.4.0", "Close connections to this router", nil)
 	kill.alone = runClientKill
 	kill.complexity = list.complexity
+	unblock := sub("unblock", -3, admin, "5.0.0", "End the blocking command of a connection to this router", nil)
+	unblock.alone = runClientUnblock
 	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
 	info.tips = "nondeterministic_output"
 	replies := sub("reply", 3, plain, "3.2.0", "Turn replies on or off", nil)
@@ -85,12 +87,13 @@ func clientCommand() command {
 			sub("setinfo", 4, plain, "7.2.0", "Set the client's library name or version", runClientSetInfo),
 			noEvict,
 			sub("no-touch", 3, plain, "7.2.0", "Accepted; keys have no access times", runOnOff),
-			list, kill, info, replies,
+			list, kill, unblock, info, replies,
 			sub("help", 2, "loading stale", "5.0.0", "List the subcommands", help("CLIENT",
 				"GETNAME", "Get the name of this connection.", "ID", "Get the number of this connection.",
 				"INFO", "Describe this connection.", "LIST [TYPE <NORMAL | PUBSUB> | ID <id> [<id> ...]]", "List the connections to this router.",
 				"KILL <ip:port>", "Close the connection from this address.",
 				"KILL <option> <value> [...]", "Close those that match all options: ID, ADDR, LADDR, USER, TYPE, SKIPME.",
+				"UNBLOCK <id> [TIMEOUT | ERROR]", "End the blocking command of a connection.",
 				"NO-EVICT <ON | OFF>", "No effect.", "NO-TOUCH <ON | OFF>", "No effect.", "REPLY <ON | OFF | SKIP>", "Turn replies on or off.",
 				"SETINFO <LIB-NAME | LIB-VER> <value>", "Set the client's library name or version.", "SETNAME <name>", "Name this connection.",
 				"TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]", "Get invalidations for a client-side cache.",
@@ -357,6 +360,9 @@ func (c *conn) describe() string {
 	}
 	if queued >= 0 {
 		flags += "x"
+	}
+	if c.blocked.Load() != nil {
+		flags += "b"
 	}
 	flags += a.tracking.letters
 	if last := c.last.Load(); last != nil {

@@ -119,7 +119,8 @@ func newRunID() string {
 
 func (s *Server) infoClients() []string {
 	return []string{
-		"connected_clients", itoa(int64(s.Clients())), "maxclients", itoa(int64(s.config.MaxClients)), "blocked_clients", "0",
+		"connected_clients", itoa(int64(s.Clients())), "maxclients", itoa(int64(s.config.MaxClients)),
+		"blocked_clients", itoa(s.waits.blocked.Load()), "total_blocking_keys", itoa(s.waits.countKeys()),
 		"tracking_clients", itoa(int64(s.tracking.Stats().Clients)),
 	}
 }

@@ -52,7 +52,8 @@ import (
 //	response callbacks  one slot each      the batch (conn_batch.go)
 //	the job runner      the job, caller    the batch (script_job.go)
 //	the stall timer     readAhead          a write or a scan (conn_disconnect.go)
-//	the pusher          writer, tracker    the next command, if it gets pushes (conn_push.go)
+//	the pusher          writer, tracker    the next command or a turn, if it gets pushes (conn_push.go)
+//	the hang-up watcher the read deadline  the end of a blocking command (conn_hangup.go)
 type conn struct {
 	id      int64
 	server  *Server
@@ -86,6 +87,7 @@ type conn struct {
 	queued     atomic.Int64 // commands since MULTI; -1 outside a transaction
 	active     atomic.Int64 // when the last command came, unix ms
 	last       atomic.Pointer[command]
+	blocked    atomic.Pointer[blockedCall] // nil unless it waits in a blocking command
 	mu         sync.Mutex
 	clientInfo clientInfo
 
@@ -266,6 +268,8 @@ func (c *conn) dispatch(q request) {
 		c.reject(q, errSubscribeOnly(cmd))
 	case c.tx.open && !cmd.immediate:
 		c.enqueue(cmd, q)
+	case cmd.blocks != nil:
+		c.block(cmd, q)
 	case cmd.summarize != nil:
 		c.planMultiKey(cmd, q)
 	case cmd.plan != nil:

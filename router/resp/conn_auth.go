@@ -74,10 +74,7 @@ func (c *conn) limitCommands() {
 // returns the error reply or "".
 func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
-		// Pools authenticate only when they connect, so a revoked connection must end. So must one
-		// that is refused for now: after a refused MULTI, its commands could run one by one.
-		err := c.caller.Err()
-		c.quit = errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
+		c.quit = c.mustReconnect()
 		return errText
 	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
@@ -94,6 +91,14 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		return ""
 	}
 	return c.charge(cmd, args)
+}
+
+// mustReconnect reports whether a refusal ends the connection. Pools authenticate only when they
+// connect, so a revoked connection must end. So must one that is refused for now: after a refused
+// MULTI, its commands could run one by one.
+func (c *conn) mustReconnect() bool {
+	err := c.caller.Err()
+	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
 }
 
 // charge admits a transaction with its first metered command. Otherwise a long one could never pass.

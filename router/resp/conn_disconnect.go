@@ -21,11 +21,16 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 // startReadAhead reads in the background from stallTime on, until stopReadAhead.
 func (c *conn) startReadAhead() {
-	if c.readDeadline.set { // the deadline was for the connection's own read
+	c.clearReadDeadline()
+	c.stall.Reset(stallTime)
+}
+
+// clearReadDeadline removes the deadline that was for the connection's own read.
+func (c *conn) clearReadDeadline() {
+	if c.readDeadline.set {
 		c.readDeadline = readDeadline{}
 		_ = c.net.SetReadDeadline(time.Time{})
 	}
-	c.stall.Reset(stallTime)
 }
 
 func (c *conn) stopReadAhead() {

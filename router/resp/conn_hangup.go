@@ -2,7 +2,10 @@ package resp
 
 import (
 	"crypto/tls"
+	"errors"
+	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -10,21 +13,80 @@ import (
 // hungUp reports whether the client has closed the connection, or its sending side. Unlike
 // read-ahead it consumes no input and needs no buffer, so any goroutine may call it.
 func (c *conn) hungUp() bool {
+	raw := c.rawConn()
+	if raw == nil {
+		return false
+	}
+	closed := false
+	err := raw.Control(func(fd uintptr) { closed = peerClosed(fd) })
+	return err != nil || closed
+}
+
+// rawConn returns nil if the connection is no socket.
+func (c *conn) rawConn() syscall.RawConn {
 	nc := c.net
 	if secure, ok := nc.(*tls.Conn); ok {
 		nc = secure.NetConn()
 	}
 	socket, ok := nc.(syscall.Conn)
 	if !ok {
-		return false
+		return nil
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
-		return false
+		return nil
 	}
-	events := 0
-	err = raw.Control(func(fd uintptr) {
-		events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0) // -1 if interrupted
+	return raw
+}
+
+func peerClosed(fd uintptr) bool {
+	for {
+		events, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		if !errors.Is(err, unix.EINTR) {
+			return events > 0
+		}
+	}
+}
+
+// watchHangUp ends clientCtx when the client hangs up, from stallTime on and until stop is called.
+// Read-ahead would do that too, but with a buffer for each of thousands of blocked clients. The
+// connection must not read meanwhile. interrupted is called in place of a read that interruptRead ends.
+func (c *conn) watchHangUp(interrupted func()) (stop func()) {
+	raw := c.rawConn()
+	if raw == nil {
+		return func() {}
+	}
+	c.clearReadDeadline()
+	stopping := false // guarded by c.mu
+	resume := func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if stopping || c.server.stopping.Load() {
+			return false
+		}
+		c.interrupted = false
+		return c.net.SetReadDeadline(time.Time{}) == nil
+	}
+	stopped := make(chan struct{})
+	timer := time.AfterFunc(stallTime, func() {
+		defer close(stopped)
+		for errors.Is(raw.Read(peerClosed), os.ErrDeadlineExceeded) {
+			if !resume() {
+				return
+			}
+			interrupted()
+		}
+		c.onClose()
 	})
-	return err != nil || events > 0
+	return func() {
+		if timer.Stop() {
+			return
+		}
+		c.mu.Lock()
+		stopping = true
+		_ = c.net.SetReadDeadline(time.Now()) // wakes it
+		c.mu.Unlock()
+		<-stopped
+		_ = c.net.SetReadDeadline(time.Time{})
+	}
 }

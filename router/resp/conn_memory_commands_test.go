@@ -36,6 +36,7 @@ var largestForms = map[string]string{
 		slowlog|len slowlog|reset slowlog|help pubsub|numpat pubsub|help`,
 	"1":                           "select acl|genpass slowlog|get",
 	"1 1":                         "wait",
+	"1 error":                     "client|unblock",
 	"on":                          "client|no-evict client|no-touch client|reply",
 	"KEY":                         "get getdel strlen type incr decr persist ttl pttl expiretime pexpiretime pubsub|channels pubsub|shardchannels",
 	"KEY 1":                       "incrby decrby incrbyfloat getbit expire pexpire expireat pexpireat",

@@ -32,6 +32,9 @@
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
+//	which commands block, and on what           conn_block_rows.go
+//	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
+//	which blocked client is served next         conn_block_queues.go
 //	how MGET, MSET and DEL are atomic           conn_multikey_atomic.go
 //	when they, EXEC and ops run as jobs         conn_contention.go
 //	MGET, MSET and DEL per key, in parts        conn_multikey.go

@@ -149,11 +149,13 @@ type Server struct {
 	tracking   *tracking.Table
 	events     eventSetting
 	follower   follower
+	waits      waitQueues
 	started    time.Time
 
 	hasCollections atomic.Bool // a store has run an op
 
 	stopping  atomic.Bool
+	stopped   chan struct{} // closed when stopping is set
 	clients   sync.WaitGroup
 	rejecting chan struct{} // semaphore for connections being rejected
 	mu        sync.Mutex
@@ -186,6 +188,9 @@ func New(c Config) (*Server, error) {
 	}
 	s.budget.Max = c.MaxHeldBytes
 	s.buffers.Max = c.MaxHeldBytes / 4
+	s.stopped = make(chan struct{})
+	s.waits.store, s.waits.keys = c.Store, map[string]*waitKey{}
+	s.waits.bytes.Max = c.MaxHeldBytes / 4
 	s.runID = newRunID()
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
@@ -308,7 +313,9 @@ func (s *Server) removeConn(c *conn) {
 // Stop lets commands in flight end and closes every connection. It returns when
 // all are closed or ctx ends; then it cuts those that are left.
 func (s *Server) Stop(ctx context.Context) {
-	s.stopping.Store(true)
+	if !s.stopping.Swap(true) {
+		close(s.stopped)
+	}
 	for _, c := range s.list() {
 		_ = c.net.SetReadDeadline(time.Now()) // wakes those that wait for commands
 	}

@@ -1,0 +1,235 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// placeBytes is about what a blocked command takes for each key, with the key's Wait.
+const placeBytes = 1 << 10
+
+const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clients is reached: " +
+	"block on fewer keys, use more routers, or raise --redis-max-held-bytes"
+
+// blockedCall is a blocking command outside MULTI and scripts, from its first try to its reply (C19, C20).
+//
+// Stores only say that a key has changed. The connection's goroutine pops, by trying the command's
+// ordinary plan, whenever waitQueues gives it a turn. It does nothing else meanwhile, which gives these
+// guarantees:
+//
+//   - One try is in flight, however many keys wake, so the command takes at most one result.
+//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between tries, so none drops an element.
+//   - Every reply but null ends the command, errors too. After an unknown outcome another try would
+//     hide that an element may be lost.
+//   - Later commands of the connection wait.
+//
+// A try writes to memory, and the waiter leaves its queues before the reply is sent. So a client that
+// does not read holds up no other.
+type blockedCall struct {
+	*blocking
+	conn   *conn
+	cmd    *command
+	args   [][]byte
+	waiter waiter
+
+	output   *writer  // the reply
+	versions []uint64 // of the keys, as the last try saw them; nil if unknown
+	expired  <-chan time.Time
+	policy   <-chan struct{} // closed when the rights must be checked again
+
+	// Used by CLIENT UNBLOCK on other connections.
+	unblock   chan string   // capacity 1; the error to reply with, or "" for null
+	ended     chan struct{} // closed when the outcome is known
+	unblocked bool          // that outcome; read it after ended
+}
+
+// block runs a command whose row can block.
+func (c *conn) block(cmd *command, q request) {
+	how := cmd.blocks(q.args)
+	if how == nil {
+		c.plan(cmd, q, nil)
+		return
+	}
+	defer c.server.budget.Release(budget.Cost(q.bytes))
+	c.recordTransaction()
+	c.executeBatch()
+	c.flush()
+	if c.err != nil {
+		return
+	}
+	b := &blockedCall{blocking: how, conn: c, cmd: cmd, args: q.args, output: &writer{proto: c.writer.proto}}
+	b.waiter.woken = make(chan struct{}, 1)
+	if b.queue.alone {
+		b.queue.client = c.id
+	}
+	b.runWhileConnected(q.bytes)
+	if reply := b.output.buf; len(reply) > 0 {
+		c.server.budget.ForceAcquire(budget.Cost(len(reply))) // what was popped exists nowhere else
+		c.writer.raw(reply)
+		c.server.budget.Release(budget.Cost(len(reply)))
+	}
+}
+
+// runWhileConnected makes the requests of the tries end with the client. One that waits in the router
+// is then cancelled; one that a store has is awaited.
+func (b *blockedCall) runWhileConnected(commandBytes int) {
+	c := b.conn
+	ctx := c.ctx
+	c.ctx, c.batch.ctx = c.clientCtx, c.clientCtx
+	stop := c.watchHangUp(b.waiter.wake)
+	b.run(commandBytes)
+	stop()
+	c.ctx, c.batch.ctx = ctx, ctx
+	if c.clientCtx.Err() != nil {
+		c.quit = true // skip the rest of the pipeline too
+	}
+}
+
+func (b *blockedCall) run(commandBytes int) {
+	c, queues := b.conn, &b.conn.server.waits
+	if b.timeout > 0 {
+		timer := time.NewTimer(b.timeout)
+		defer timer.Stop()
+		b.expired = timer.C
+	}
+	b.policy = c.server.config.Guard.Changed()
+	if b.firstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
+		return
+	}
+	release, ok := c.server.reserveWaiter(b.keys, commandBytes)
+	if !ok {
+		if !b.try(true) {
+			b.refuse(errTooManyBlocked)
+		}
+		return
+	}
+	defer release()
+	queues.join(&b.waiter, b.keys, b.queue)
+	defer queues.leave(&b.waiter)
+	if b.try(true) {
+		return
+	}
+	defer b.announce()()
+	for {
+		queues.foundNothing(&b.waiter, b.versions)
+		turns := b.awaitTurn()
+		if turns == nil || b.tryAgain(turns) {
+			return
+		}
+		queues.emptyTries.Add(1)
+	}
+}
+
+// reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
+// the budget, which already pays for commandBytes.
+func (s *Server) reserveWaiter(keys [][]byte, commandBytes int) (release func(), ok bool) {
+	places := len(keys)*placeBytes + 2*argBytes(keys)
+	if !s.waits.bytes.TryAcquire(places + commandBytes) {
+		return nil, false
+	}
+	if !s.budget.TryAcquire(places) {
+		s.waits.bytes.Release(places + commandBytes)
+		return nil, false
+	}
+	return func() {
+		s.budget.Release(places)
+		s.waits.bytes.Release(places + commandBytes)
+	}, true
+}
+
+// refuse makes an error the reply, unless it is "".
+func (b *blockedCall) refuse(errText string) (refused bool) {
+	if errText != "" {
+		b.output.reset()
+		b.output.fail(errText)
+	}
+	return errText != ""
+}
+
+// try runs the command without blocking, and reports whether it has a reply.
+func (b *blockedCall) try(firstKeyIsLikely bool) (done bool) {
+	if b.firstAlone != nil && firstKeyIsLikely && b.tryWith(b.firstAlone) {
+		return true
+	}
+	return b.tryWith(b.args)
+}
+
+func (b *blockedCall) tryWith(args [][]byte) (done bool) {
+	plan := b.cmd.plan
+	if b.plan != nil {
+		plan = b.plan
+	}
+	b.execute(args, func(p *planner, args [][]byte) reply {
+		r := plan(p, args)
+		return func(w *writer, responses []*kvpb.Response) {
+			b.versions = versionsSeen(responses, len(b.keys))
+			r(w, responses)
+		}
+	})
+	switch string(b.output.buf[:min(len(b.output.buf), len("*-1"))]) {
+	case "*-1", "$-1", "_\r\n":
+		b.output.reset()
+		return false
+	}
+	if b.conn.clientCtx.Err() != nil && b.cmd.hasFlag("write") && b.output.buf[0] != '-' {
+		b.conn.server.waits.abandoned.Add(1)
+	}
+	return true
+}
+
+// execute runs a plan like a command that is alone in its batch, and keeps the reply.
+func (b *blockedCall) execute(args [][]byte, plan func(*planner, [][]byte) reply) {
+	c, row := b.conn, *b.cmd
+	row.plan = plan
+	b.output.reset()
+	b.versions = nil
+	c.planner.refusal = ""
+	c.plan(&row, request{args: args}, nil)
+	c.yieldToScripts()
+	c.batch.execute(b.output)
+}
+
+// tryAgain is try for the keys whose turn has come.
+func (b *blockedCall) tryAgain(turns []int) (done bool) {
+	done = b.try(turns[0] == 0)
+	if !done || b.needsKey || !bytes.HasPrefix(b.output.buf, []byte("-WRONGTYPE")) {
+		return done
+	}
+	// As in Redis, only a key of the right type ends the wait, even if another key then fails the command.
+	return b.anyHasType(turns) && b.try(false)
+}
+
+// anyHasType reports whether one of these keys has, or may have, the type that the command waits for.
+func (b *blockedCall) anyHasType(turns []int) (found bool) {
+	b.execute(b.args, func(p *planner, _ [][]byte) reply {
+		for _, nth := range turns {
+			p.head(b.keys[nth])
+		}
+		return func(_ *writer, responses []*kvpb.Response) {
+			found = slices.ContainsFunc(responses, func(r *kvpb.Response) bool {
+				return r.GetError() != nil || collection.Type(r.GetGet().GetType()).String() == b.queue.typeName
+			})
+		}
+	})
+	return found || len(b.output.buf) > 0 // a refusal
+}
+
+// versionsSeen returns the versions of a try's keys, or nil. One key may have had an op, and the
+// responses of a composed command begin with the keys that it reads.
+func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
+	switch {
+	case failure(responses) != nil:
+	case len(responses) == 1 && keys == 1:
+		return []uint64{max(responses[0].GetGet().GetVersion(), responses[0].GetGeneric().GetVersion())}
+	case len(responses) > keys:
+		for _, r := range responses[1 : 1+keys] {
+			versions = append(versions, r.GetGet().GetVersion())
+		}
+	}
+	return versions
+}
