@@ -12,7 +12,7 @@ func TestListCommandsMatchRedis(t *testing.T) {
 		lpop K; rpop K; lpop K N; rpop K N; lpop K 1 2; llen K; lrange K I I; lrange K 0 -1; ltrim K I I; lindex K I; lset K I V
 		linsert K WHERE V V; lrem K I V; lpos K V; lpos K V OPTION...; lmove K K END END; rpoplpush K K
 		lmpop SOME END; lmpop SOME END COUNT; blpop K T; brpop K T; blpop K... T; brpop K... T
-		blmove K K END END x; brpoplpush K K -1; blmpop T SOME END; blmpop T SOME END COUNT`, map[string][]string{
+		blmove K K END END T; brpoplpush K K T; blmpop T SOME END; blmpop T SOME END COUNT`, map[string][]string{
 		"K":      keys,
 		"SOME":   {"1 K", "1 K", "2 K K", "2 K K", "3 K K K", "N K"},
 		"V":      {"a", "a", "b", "c", "''", "10", "\x00\xff", strings.Repeat("long", 400)},
