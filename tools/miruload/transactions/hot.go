@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/turns"
 )
 
 const hotAccounts = 10_000
@@ -42,8 +43,8 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 	defer clients[0].Close()
 	defer clients[1].Close()
 	accounts, draw := numbered("hot/", hotAccounts), zipfian(s.HotCallers, hotAccounts)
-	newLoad := func(name string, routers int, transfer func(context.Context, *redis.Client, string, string) error) *load {
-		return &load{name: name, cluster: s.ours, callers: s.HotCallers, call: func(ctx context.Context, caller int) error {
+	newLoad := func(name string, routers int, transfer func(context.Context, *redis.Client, string, string) error) *turns.Load {
+		return &turns.Load{Name: name, Cluster: s.ours, Callers: s.HotCallers, Call: func(ctx context.Context, caller int) error {
 			from, to := draw(caller), draw(caller)
 			for to == from {
 				to = draw(caller)
@@ -53,7 +54,7 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 	}
 	script, multi := newLoad("script, one router", 1, transferByScript), newLoad("MULTI, one router", 1, transferByMulti)
 	script2, multi2 := newLoad("script, two routers", 2, transferByScript), newLoad("MULTI, two routers", 2, transferByMulti)
-	if err := s.takeTurns(ctx, script, multi, script2, multi2); err != nil {
+	if err := turns.Take(ctx, s.Out, s.Rounds, s.Window, script, multi, script2, multi2); err != nil {
 		return table, err
 	}
 	table = result.Table{
@@ -62,10 +63,10 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 			s.HotCallers, report.Count(hotAccounts)),
 		Header: []string{"transfer", "per second", "p99", "CPU", "TRYAGAIN", "rate / script", "rate / one router"},
 	}
-	for _, row := range []struct{ of, script, oneRouter *load }{{script, nil, nil}, {multi, script, nil}, {script2, nil, script}, {multi2, script2, multi}} {
+	for _, row := range []struct{ of, script, oneRouter *turns.Load }{{script, nil, nil}, {multi, script, nil}, {script2, nil, script}, {multi2, script2, multi}} {
 		l := row.of
-		table.Rows = append(table.Rows, slices.Concat([]string{l.name}, l.cells(),
-			[]string{l.refusedCell(), l.ratio(row.script, turn.perSecond), l.ratio(row.oneRouter, turn.perSecond)}))
+		table.Rows = append(table.Rows, slices.Concat([]string{l.Name}, l.Cells(),
+			[]string{l.RefusedCell(), l.Ratio(row.script, turns.Turn.PerSecond), l.Ratio(row.oneRouter, turns.Turn.PerSecond)}))
 	}
 	return table, checkSum(ctx, clients[0], accounts)
 }
@@ -96,7 +97,7 @@ func (s *study) openRedis(r cluster.Router) *redis.Client {
 
 func markTryAgain(err error) error {
 	if err != nil && strings.HasPrefix(err.Error(), "TRYAGAIN") {
-		return errTryAgain
+		return turns.ErrTryAgain
 	}
 	return err
 }

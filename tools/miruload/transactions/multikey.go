@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/turns"
 )
 
 // Half of the read keys exist. Each caller of MSET has keys of its own, so that it meets no locks.
@@ -45,28 +46,28 @@ func (s *study) multiKey(ctx context.Context) (result.Table, error) {
 			return table, err
 		}
 	}
-	for _, newLoad := range []func(*redis.Client, int) *load{s.mgetLoad, s.msetLoad} {
+	for _, newLoad := range []func(*redis.Client, int) *turns.Load{s.mgetLoad, s.msetLoad} {
 		for _, n := range keyCounts {
 			whole, parts := newLoad(atomically, n), newLoad(perKey, n)
-			parts.name += ", per key"
-			if err := s.takeTurns(ctx, whole, parts); err != nil {
+			parts.Name += ", per key"
+			if err := turns.Take(ctx, s.Out, s.Rounds, s.Window, whole, parts); err != nil {
 				return table, err
 			}
-			table.Rows = append(table.Rows, slices.Concat([]string{whole.name}, whole.cells(), []string{parts.cpuCell(), whole.ratio(parts, turn.cpuMicros)}))
+			table.Rows = append(table.Rows, slices.Concat([]string{whole.Name}, whole.Cells(), []string{parts.CPUCell(), whole.Ratio(parts, turns.Turn.CPUMicros)}))
 		}
 	}
 	return table, nil
 }
 
-func (s *study) mgetLoad(c *redis.Client, n int) *load {
-	return &load{name: fmt.Sprintf("MGET of %d keys", n), cluster: s.ours, callers: s.Callers, call: func(ctx context.Context, _ int) error {
+func (s *study) mgetLoad(c *redis.Client, n int) *turns.Load {
+	return &turns.Load{Name: fmt.Sprintf("MGET of %d keys", n), Cluster: s.ours, Callers: s.Callers, Call: func(ctx context.Context, _ int) error {
 		return c.MGet(ctx, toRead[rand.N(readKeys):][:n]...).Err()
 	}}
 }
 
-func (s *study) msetLoad(c *redis.Client, n int) *load {
+func (s *study) msetLoad(c *redis.Client, n int) *turns.Load {
 	keys := numbered("written/", s.Callers*writtenPerCaller)
-	return &load{name: fmt.Sprintf("MSET of %d keys", n), cluster: s.ours, callers: s.Callers, call: func(ctx context.Context, caller int) error {
+	return &turns.Load{Name: fmt.Sprintf("MSET of %d keys", n), Cluster: s.ours, Callers: s.Callers, Call: func(ctx context.Context, caller int) error {
 		return c.MSet(ctx, withValues(keys[caller*writtenPerCaller+rand.N(writtenPerCaller-n):][:n])...).Err()
 	}}
 }
@@ -99,30 +100,30 @@ func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
 	for _, n := range keyCounts {
 		var reads atomic.Int64
 		l := s.mgetLoad(c, n)
-		mget := l.call
-		l.call = func(ctx context.Context, caller int) error {
+		mget := l.Call
+		l.Call = func(ctx context.Context, caller int) error {
 			if caller%2 == 0 {
 				return writeOne(ctx, c, toRead[draw(caller)])
 			}
 			reads.Add(1)
 			return mget(ctx, caller)
 		}
-		fmt.Fprintf(s.Out, "%s beside writes\n", l.name)
+		fmt.Fprintf(s.Out, "%s beside writes\n", l.Name)
 		before, err := s.countLockedReads(ctx)
 		if err != nil {
 			return table, err
 		}
-		t, err := l.run(ctx, s.Window)
+		t, err := l.Run(ctx, s.Window)
 		if err != nil {
-			return table, fmt.Errorf("%s beside writes: %w", l.name, err)
+			return table, fmt.Errorf("%s beside writes: %w", l.Name, err)
 		}
 		after, err := s.countLockedReads(ctx)
 		if err != nil {
 			return table, err
 		}
-		mgets, seconds := float64(reads.Load()), t.took.Seconds()
+		mgets, seconds := float64(reads.Load()), t.Took.Seconds()
 		table.Rows = append(table.Rows, []string{
-			l.name, report.Count(mgets / seconds), report.Count((float64(t.calls) - mgets) / seconds), fmt.Sprintf("%.1f %%", 100*(after-before)/mgets),
+			l.Name, report.Count(mgets / seconds), report.Count((float64(t.Calls) - mgets) / seconds), fmt.Sprintf("%.1f %%", 100*(after-before)/mgets),
 		})
 	}
 	return table, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/target"
+	"github.com/miruvor/miruvor/tools/miruload/turns"
 )
 
 const pairsPerCaller = 16
@@ -34,11 +35,11 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	tagged := s.transferLoad("within a tag", s.ours, kv, withinTag)
 	synced := s.transferLoad("over two shards", s.ours, kv, overShards)
 	unsynced := s.transferLoad("over two shards, txn.sync off", s.ours, kv, overShards)
-	synced.prepare = inOrder(synced.prepare, s.setTxnSync("on"))
-	unsynced.prepare = inOrder(unsynced.prepare, s.setTxnSync("off"))
-	loads := []*load{tagged, synced, unsynced}
+	synced.Prepare = inOrder(synced.Prepare, s.setTxnSync("on"))
+	unsynced.Prepare = inOrder(unsynced.Prepare, s.setTxnSync("off"))
+	loads := []*turns.Load{tagged, synced, unsynced}
 
-	var etcd *load
+	var etcd *turns.Load
 	if s.Etcd != "" {
 		theirs, err := cluster.Etcd(ctx, s.Etcd)
 		if err != nil {
@@ -53,7 +54,7 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 		etcd = s.transferLoad("etcd", theirs, kv, overShards)
 		loads = append(loads, etcd)
 	}
-	if err := s.takeTurns(ctx, loads...); err != nil {
+	if err := turns.Take(ctx, s.Out, s.Rounds, s.Window, loads...); err != nil {
 		return table, err
 	}
 	table = result.Table{
@@ -63,7 +64,7 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 		Header: []string{"transfer", "per second", "p99", "CPU", "CPU / within a tag", "CPU / etcd"},
 	}
 	for _, l := range loads {
-		table.Rows = append(table.Rows, slices.Concat([]string{l.name}, l.cells(), []string{l.ratio(tagged, turn.cpuMicros), l.ratio(etcd, turn.cpuMicros)}))
+		table.Rows = append(table.Rows, slices.Concat([]string{l.Name}, l.Cells(), []string{l.Ratio(tagged, turns.Turn.CPUMicros), l.Ratio(etcd, turns.Turn.CPUMicros)}))
 	}
 	return table, s.setTxnSync("on")(ctx)
 }
@@ -81,21 +82,21 @@ func overShards(name string) pair {
 	return p
 }
 
-func (s *study) transferLoad(name string, on *cluster.Cluster, kv target.KV, newPair func(string) pair) *load {
+func (s *study) transferLoad(name string, on *cluster.Cluster, kv target.KV, newPair func(string) pair) *turns.Load {
 	pairs, prefix := make([][pairsPerCaller]pair, s.Callers), rand.Uint32()
 	for caller := range pairs {
 		for i := range pairsPerCaller {
 			pairs[caller][i] = newPair(fmt.Sprintf("%08x/%d/%d", prefix, caller, i))
 		}
 	}
-	l := &load{name: name, cluster: on, callers: s.Callers}
-	l.prepare = func(ctx context.Context) error {
-		if len(l.turns) > 0 {
+	l := &turns.Load{Name: name, Cluster: on, Callers: s.Callers}
+	l.Prepare = func(ctx context.Context) error {
+		if len(l.Turns) > 0 {
 			return nil
 		}
 		return openAccounts(ctx, kv, pairs)
 	}
-	l.call = func(ctx context.Context, caller int) error {
+	l.Call = func(ctx context.Context, caller int) error {
 		return pairs[caller][rand.N(pairsPerCaller)].transfer(ctx, kv.(target.Transactor))
 	}
 	return l

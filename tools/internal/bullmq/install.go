@@ -1,0 +1,45 @@
+// Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds two programs in
+// TypeScript: features.ts uses each part of the library once, and load.ts adds and works off many
+// jobs. A Ledger records what load.ts reports, and finds lost jobs.
+package bullmq
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+//go:embed program/*.ts program/*.json
+var sources embed.FS
+
+// Programs is a directory with the compiled programs.
+type Programs string
+
+// Install fetches the pinned packages with npm, and compiles the programs in an empty directory.
+func Install(ctx context.Context, dir string) (Programs, error) {
+	program, err := fs.Sub(sources, "program")
+	if err != nil {
+		return "", err
+	}
+	if err := os.CopyFS(dir, program); err != nil {
+		return "", err
+	}
+	for _, args := range [][]string{
+		{"npm", "ci", "--omit=dev", "--omit=optional", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0"},
+		{"node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve"}, // make lint checks the types
+	} {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("install BullMQ: %s %s: %w\n%s", args[0], args[1], err, out)
+		}
+	}
+	return Programs(filepath.Join(dir, "dist")), nil
+}
+
+// Features returns the path of the compiled features.ts.
+func (p Programs) Features() string { return filepath.Join(string(p), "features.js") }

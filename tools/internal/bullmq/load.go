@@ -1,0 +1,152 @@
+package bullmq
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Mode says which side of a queue a Load plays.
+type Mode string
+
+// The modes of load.ts.
+const (
+	Add        Mode = "add"
+	Work       Mode = "work"
+	AddAndWork Mode = "both"
+)
+
+// InFlight is the number of concurrent additions in load.ts, and that of jobs in all its workers.
+const InFlight = 64
+
+// Load is one run of load.ts. Its workers end when the queue is empty.
+type Load struct {
+	Mode Mode
+	// Addrs are on 127.0.0.1. The producer uses the first, and each has a worker.
+	Addrs []string
+	// Jobs is the number to add. With 0, the producer goes on until Stop is closed.
+	Jobs int
+	Stop <-chan struct{}
+}
+
+// Ledger records what happened to the jobs of one queue, over one or more loads. Only Ran may be
+// called while a load runs.
+type Ledger struct {
+	Queue  string
+	Errors []string // that the library reported
+
+	added []int       // the numbers of acknowledged jobs
+	runs  map[int]int // by number
+	ran   atomic.Int64
+}
+
+// NewLedger returns the ledger of a queue that has had no job.
+func NewLedger(queue string) *Ledger { return &Ledger{Queue: queue, runs: map[int]int{}} }
+
+// Run runs a load to its end. It returns the time from the first connection to the last job.
+func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time.Duration, _ error) {
+	args := []string{filepath.Join(string(p), "load.js"), string(load.Mode), ledger.Queue, strconv.Itoa(load.Jobs)}
+	for _, addr := range load.Addrs {
+		_, port, err := net.SplitHostPort(addr)
+		if err != nil {
+			return 0, err
+		}
+		args = append(args, port)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "node", args...)
+	var errOut bytes.Buffer
+	cmd.Stderr = &errOut
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return 0, err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return 0, err
+	}
+	if err := cmd.Start(); err != nil {
+		return 0, err
+	}
+	go func() {
+		select {
+		case <-load.Stop:
+			in.Close()
+		case <-ctx.Done():
+		}
+	}()
+	lines := bufio.NewScanner(out)
+	for lines.Scan() {
+		event, detail, _ := strings.Cut(lines.Text(), " ")
+		switch n, err := strconv.Atoi(detail); {
+		case event == "added" && err == nil:
+			ledger.added = append(ledger.added, n)
+		case event == "ran" && err == nil:
+			ledger.runs[n]++
+			ledger.ran.Add(1)
+		case event == "took" && err == nil:
+			took = time.Duration(n) * time.Millisecond
+		default:
+			ledger.Errors = append(ledger.Errors, lines.Text())
+		}
+	}
+	if lines.Err() != nil {
+		cancel()
+	}
+	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
+		return 0, fmt.Errorf("BullMQ, after %d jobs and the errors %q: %w\n%s", ledger.Ran(), ledger.Errors[:min(3, len(ledger.Errors))], err, &errOut)
+	}
+	return took, nil
+}
+
+// Ran returns how often a worker has begun a job.
+func (l *Ledger) Ran() int { return int(l.ran.Load()) }
+
+// Added returns the number of acknowledged jobs.
+func (l *Ledger) Added() int { return len(l.added) }
+
+// Repeats returns how often a worker has begun a job that had run before.
+func (l *Ledger) Repeats() int { return l.Ran() - len(l.runs) }
+
+// Key returns the name of one of the queue's keys, such as "wait".
+func (l *Ledger) Key(name string) string { return "bull:" + l.Queue + ":" + name }
+
+// Check returns an error unless each acknowledged job has run, and the server has it as completed
+// with the right result.
+func (l *Ledger) Check(ctx context.Context, c *redis.Client) error {
+	pipe := c.Pipeline()
+	finished, results := make([]*redis.FloatCmd, len(l.added)), make([]*redis.StringCmd, len(l.added))
+	for i, n := range l.added {
+		id := fmt.Sprint("job-", n)
+		finished[i] = pipe.ZScore(ctx, l.Key("completed"), id)
+		results[i] = pipe.HGet(ctx, l.Key(id), "returnvalue")
+	}
+	_, _ = pipe.Exec(ctx) // each command has its own error
+	var lost []int
+	for i, n := range l.added {
+		for _, err := range []error{finished[i].Err(), results[i].Err()} {
+			if err != nil && !errors.Is(err, redis.Nil) {
+				return fmt.Errorf("read job %d: %w", n, err)
+			}
+		}
+		if l.runs[n] == 0 || finished[i].Err() != nil || results[i].Val() != strconv.Itoa(2*n) {
+			lost = append(lost, n)
+		}
+	}
+	if len(lost) > 0 {
+		return fmt.Errorf("safety violation: %d of %d acknowledged jobs did not run or have no result, such as %v", len(lost), len(l.added), lost[:min(10, len(lost))])
+	}
+	return nil
+}

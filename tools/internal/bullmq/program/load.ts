@@ -1,0 +1,99 @@
+// Usage: node load.js add|work|both QUEUE JOBS PORT...
+//
+// Adds JOBS jobs through the first port, or with JOBS = 0 until its input ends. Works on each port
+// until the queue is empty. Prints an event per line: "added N", "ran N", "error TEXT", and last "took MS".
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { Queue, Worker } from "bullmq";
+
+const inFlight = 64;
+// A producer without an end stays this close to the workers, so that they finish soon after it.
+const maxBacklog = 500;
+
+const [mode, name, jobsText, ...ports] = process.argv.slice(2);
+const jobs = Number(jobsText);
+const at = (port: string) => ({ connection: { host: "127.0.0.1", port: Number(port) } });
+
+let unprinted = "";
+function flush(): void {
+  if (unprinted) process.stdout.write(unprinted);
+  unprinted = "";
+}
+function report(event: string, detail: unknown): void {
+  unprinted += `${event} ${String(detail).replaceAll("\n", " ")}\n`;
+}
+const flusher = setInterval(flush, 20);
+
+let inputEnded = false;
+process.stdin.resume().on("end", () => {
+  inputEnded = true;
+});
+
+const queue = new Queue<number, number>(name, at(ports[0]));
+queue.on("error", (error) => report("error", error));
+let begun = 0;
+let completed = 0;
+let lastProgress = 0;
+
+async function produce(): Promise<void> {
+  while (jobs > 0 ? begun < jobs : !inputEnded) {
+    if (jobs === 0 && begun - completed > maxBacklog) await sleep(10);
+    else await add(begun++);
+  }
+}
+
+/** Tries until the job is acknowledged. Its ID makes a second attempt harmless. */
+async function add(n: number): Promise<void> {
+  for (;;) {
+    try {
+      await queue.add("double", n, { jobId: `job-${n}` });
+      break;
+    } catch (error) {
+      report("error", error);
+      await sleep(100);
+    }
+  }
+  report("added", n);
+  lastProgress = performance.now();
+}
+
+function newWorker(port: string): Worker<number, number> {
+  const options = { ...at(port), concurrency: Math.ceil(inFlight / ports.length), autorun: false };
+  const worker = new Worker<number, number>(
+    name,
+    async (job) => {
+      report("ran", job.data);
+      return 2 * job.data;
+    },
+    options,
+  );
+  worker.on("error", (error) => report("error", error));
+  worker.on("completed", () => {
+    completed++;
+    lastProgress = performance.now();
+  });
+  return worker;
+}
+
+/** Asks only while no job completes, so that the question does not slow the workers. */
+async function awaitEmpty(): Promise<void> {
+  for (;;) {
+    const before = completed;
+    await sleep(100);
+    if (completed === before && (await queue.getJobCountByTypes("waiting", "active", "delayed")) === 0) return;
+  }
+}
+
+const workers = mode === "add" ? [] : ports.map(newWorker);
+await Promise.all([queue, ...workers].map((client) => client.waitUntilReady()));
+const start = performance.now();
+const running = workers.map((worker) => worker.run());
+if (mode !== "work") await Promise.all(Array.from({ length: inFlight }, produce));
+if (mode !== "add") await awaitEmpty();
+report("took", Math.ceil(lastProgress - start));
+
+await Promise.all([queue, ...workers].map((client) => client.close()));
+await Promise.all(running);
+clearInterval(flusher);
+flush();
+process.stdin.destroy();
