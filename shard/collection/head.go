@@ -58,6 +58,7 @@ func Children(body []byte) ([]uint64, error) {
 	if err := c.open(body, nil, &treeLimits); err != nil {
 		return nil, err
 	}
+	defer c.tree.Close()
 	return c.tree.Children(), nil
 }
 
@@ -67,6 +68,7 @@ func Len(t Type, body []byte) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+	defer c.tree.Close()
 	return c.size(), nil
 }
 
@@ -76,6 +78,7 @@ func Check(s Stored, visit func(number uint64)) error {
 	if err != nil {
 		return err
 	}
+	defer c.tree.Close()
 	return tree.Guard(func() error {
 		c.tree.Check(visit)
 		l := layouts[c.typ]

@@ -89,6 +89,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	if err != nil {
 		return refused(err, 0)
 	}
+	defer c.tree.Close()
 	before := c.header
 	if err := tree.Guard(func() error { return spec.run(c, op) }); err != nil {
 		return refused(err, c.tree.Visited())

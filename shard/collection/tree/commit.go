@@ -56,7 +56,7 @@ func IsValue(number uint64) bool { return number&valueBit != 0 }
 
 // Children returns the numbers of the nodes to which a stored node points. It must not be a large value.
 func Children(data []byte) ([]uint64, error) {
-	n, err := parseNode(data)
+	n, err := parseNode(data, nil)
 	if err != nil {
 		return nil, err
 	}

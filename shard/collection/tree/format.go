@@ -43,23 +43,23 @@ func appendFlagged(b []byte, n int, flag bool) []byte {
 // encodedSize is usually enough room for appendNode.
 func (n *node) encodedSize() int { return entryBytes + n.size() }
 
-func parseState(state []byte) (numbered uint64, root *node, err error) {
+func parseState(state []byte, s *slab) (numbered uint64, root *node, err error) {
 	if len(state) == 0 {
 		return 0, &node{}, nil
 	}
-	d := decoder{rest: state}
+	d := decoder{data: state}
 	numbered = d.number()
-	root, err = parseNode(d.rest)
+	root, err = parseNode(state[d.at:], s)
 	return numbered, root, err
 }
 
-func parseNode(data []byte) (*node, error) {
-	d := decoder{rest: data}
+func parseNode(data []byte, s *slab) (*node, error) {
+	d := decoder{data: data}
 	count, inner := d.flagged()
-	if d.failed || count > uint64(len(d.rest)) || inner && count == 0 {
+	if d.failed || count > uint64(len(data)) || inner && count == 0 {
 		return nil, corrupt("a node of %d bytes has %d entries", len(data), count)
 	}
-	n := &node{inner: inner, entries: make([]entry, count, count+1)} // most writes insert one entry
+	n := &node{inner: inner, entries: s.take(int(count))}
 	for i := range n.entries {
 		e := &n.entries[i]
 		e.key = d.bytes(d.number())
@@ -75,7 +75,7 @@ func parseNode(data []byte) (*node, error) {
 			d.failed = d.failed || e.number == 0 || e.count == 0 || IsValue(e.number) != large
 		}
 	}
-	if d.failed || len(d.rest) > 0 {
+	if d.failed || d.at < len(data) {
 		return nil, corrupt("a node of %d bytes is malformed", len(data))
 	}
 	return n, nil
@@ -83,17 +83,23 @@ func parseNode(data []byte) (*node, error) {
 
 // decoder returns zero values once it has failed.
 type decoder struct {
-	rest   []byte
+	data   []byte
+	at     int
 	failed bool
 }
 
+func (d *decoder) fail() {
+	d.at = len(d.data)
+	d.failed = true
+}
+
 func (d *decoder) number() uint64 {
-	v, n := binary.Uvarint(d.rest)
+	v, n := binary.Uvarint(d.data[d.at:])
 	if n <= 0 {
-		*d = decoder{failed: true}
+		d.fail()
 		return 0
 	}
-	d.rest = d.rest[n:]
+	d.at += n
 	return v
 }
 
@@ -103,13 +109,13 @@ func (d *decoder) flagged() (uint64, bool) {
 }
 
 func (d *decoder) bytes(n uint64) []byte {
-	if n > uint64(len(d.rest)) {
-		*d = decoder{failed: true}
+	if n > uint64(len(d.data)-d.at) {
+		d.fail()
 		return nil
 	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
+	start := d.at
+	d.at += int(n)
+	return d.data[start:d.at:d.at]
 }
 
 func corrupt(format string, args ...any) error {

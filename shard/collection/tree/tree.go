@@ -53,6 +53,7 @@ var (
 type Tree struct {
 	nodes  Nodes
 	limits *Limits
+	slab   *slab
 	root   *node
 	// numbered counts the nodes that the tree has ever had.
 	numbered uint64
@@ -99,12 +100,14 @@ type entry struct {
 const entryMemory = 72
 
 // Open starts an operation on the state that Commit has returned. An empty state is an empty tree.
+// The caller should Close it.
 func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
-	numbered, root, err := parseState(state)
+	s := slabs.Get().(*slab)
+	numbered, root, err := parseState(state, s)
 	if err != nil {
 		return nil, err
 	}
-	return &Tree{nodes: nodes, limits: limits, root: root, numbered: numbered}, nil
+	return &Tree{nodes: nodes, limits: limits, slab: s, root: root, numbered: numbered}, nil
 }
 
 // aborted is the value of the panic that ends an operation.
@@ -144,7 +147,7 @@ func (t *Tree) child(e *entry) *node {
 }
 
 func (t *Tree) decode(e *entry) *node {
-	n, err := parseNode(t.read(e.number))
+	n, err := parseNode(t.read(e.number), t.slab)
 	if err != nil {
 		Abort(err)
 	}

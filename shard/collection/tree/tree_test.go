@@ -64,6 +64,7 @@ func (d *disk) do(operation func(*Tree)) Changes {
 	if err != nil {
 		d.t.Fatalf("%v", err)
 	}
+	defer t.Close()
 	if !t.Changed() {
 		return Changes{}
 	}
@@ -240,7 +241,7 @@ func TestATreeBehavesAsASortedSliceAndLeaksNoNode(t *testing.T) {
 	})
 }
 
-func filled(t *testing.T, n int) *disk {
+func filled(t testing.TB, n int) *disk {
 	d := newDisk(t, usual)
 	d.do(func(tree *Tree) {
 		for i := range n {
@@ -340,5 +341,18 @@ func TestCheckFindsKeysOutOfOrder(t *testing.T) {
 	d.nodes[20] = bytes.Replace(d.nodes[20], []byte("0000"), []byte("9000"), 1)
 	if _, err := d.try(func(tree *Tree) { tree.Check(func(uint64) {}) }); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("got %v", err)
+	}
+}
+
+// BenchmarkInsert leaves the stored tree as it is, so each turn decodes and encodes one path.
+func BenchmarkInsert(b *testing.B) {
+	const entries = 300_000
+	d, value, i := filled(b, entries), make([]byte, 100), 0
+	b.ReportAllocs()
+	for b.Loop() {
+		i += 7919
+		t, _ := d.try(func(tree *Tree) { tree.Put(fmt.Appendf(nil, "%08dx", i%entries), value) })
+		t.Commit(nil)
+		t.Close()
 	}
 }
