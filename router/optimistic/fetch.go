@@ -92,7 +92,7 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 // await completes a fetch. During a job's run it may suspend the job instead.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
-		tx.waits++
+		defer tx.countWait(time.Now())
 	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
 		var slow <-chan time.Time
@@ -111,6 +111,13 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 		}
 	}
 	return nil
+}
+
+func (tx *Tx) countWait(began time.Time) {
+	if !tx.scout.active {
+		tx.waits++
+		tx.waited += time.Since(began)
+	}
 }
 
 // clone lets the fetch of a job that is not suspended stay on the stack.

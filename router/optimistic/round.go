@@ -17,6 +17,9 @@ const (
 	// runTimePerJob extends that for each job that has run. A commit over shards costs more than
 	// that, so many quick jobs are better off in one round.
 	runTimePerJob = 2 * time.Millisecond
+	// maxExcusedWait for reads does not count. The first jobs of a round read what all need, and the
+	// next round would have to read it again.
+	maxExcusedWait = 100 * time.Millisecond
 )
 
 // runTime is how long so many jobs may take.
@@ -169,8 +172,9 @@ func (r *round) postponeAllBut(hash partition.Hash) {
 // runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.
 func (r *round) runJobs(tx *Tx) error {
 	began, rest, waits := time.Now(), r.jobs, tx.waits
+	inTime := func() bool { return time.Since(began)-min(tx.waited, maxExcusedWait) < runTime(len(r.jobs)) }
 	r.jobs = r.jobs[:0]
-	for all := len(rest); len(rest) > 0 && (len(rest) == all || time.Since(began) < runTime(len(r.jobs))); rest = rest[1:] {
+	for all := len(rest); len(rest) > 0 && (len(rest) == all || inTime()); rest = rest[1:] {
 		j := rest[0]
 		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone) {
 			break

@@ -3,6 +3,7 @@ package optimistic
 import (
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -76,9 +77,10 @@ type Tx struct {
 	clock    clock
 	failed   map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
-	nodes nodes
-	scout scout
-	waits int // for reads during runs
+	nodes  nodes
+	scout  scout
+	waits  int           // for reads during runs
+	waited time.Duration // in those
 
 	// Of the current job.
 	job         *Job
@@ -306,6 +308,7 @@ func (tx *Tx) reset() {
 	tx.size = size{}
 	tx.nodes = nodes{}
 	tx.scout = scout{}
+	tx.waited = 0
 	tx.held = 0
 	tx.compared = 0
 	tx.failed = nil
