@@ -227,6 +227,25 @@ func TestAfterARollbackOnlyTheJobThatCausedItFails(t *testing.T) {
 	})
 }
 
+func TestOpsBelowTheirLevelFailOnlyTheirJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.instead = func(r *kvpb.Request) *transact.Result {
+			if !usesKey(r, "b") {
+				return nil
+			}
+			result := failure(kvpb.Reason_REASON_UNIMPLEMENTED, 'a')
+			result.Unavailable = true
+			return result
+		}
+		c.hold("a")
+		ops, plain := c.start("a", sends(opOn("b", collection.RPush, "1"))), c.start("a", writes(command.Increment, "a c"))
+		if refusal, err := <-ops, <-plain; kvpb.DetailOf(refusal).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || err != nil || c.Confined() {
+			t.Errorf("ops: %v; strings: %v; confined: %v", refusal, err, c.Confined())
+		}
+	})
+}
+
 // takeNext pops an ID, follows it over two derived keys, and fails if one is missing.
 func takeNext(_ context.Context, tx *Tx) error {
 	response, err := tx.Do(opOn("a", collection.LPop))
@@ -246,7 +265,7 @@ func takeNext(_ context.Context, tx *Tx) error {
 
 func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const jobs, roundTrip = 50, time.Millisecond
+		const jobs, roundTrip = 50, 10 * time.Millisecond
 		c := newCluster(t)
 		c.data.Do(pushMany("a", jobs+1))
 		for i := range jobs {

@@ -27,8 +27,7 @@ func planBitOp(p *planner, args [][]byte) reply {
 			combineBits(operator, result, value)
 		}
 		if len(result) == 0 {
-			_, err := k.del(destination)
-			return intValue(0), err
+			return intValue(0), k.del(destination)
 		}
 		return intValue(int64(len(result))), k.put(destination, result, false)
 	})

@@ -24,7 +24,7 @@ func planRename(replace bool) planFunc {
 		return p.compose(keysReadByCopy(args, replace), args[1:3], func(k *composer) (collection.Value, error) {
 			found, copied, err := k.copyKey(from, to, replace)
 			if copied && err == nil {
-				_, err = k.del(from)
+				err = k.del(from)
 			}
 			switch {
 			case err != nil:

@@ -134,9 +134,9 @@ func (k *composer) put(key, value []byte, keepTTL bool) error {
 	return err
 }
 
-func (k *composer) del(key []byte) (existed bool, err error) {
-	response, err := k.plan(func(p *planner) { p.write(&write.Write{Op: shardcmd.Delete, Key: key}) })
-	return response.GetDelete().GetExisted(), err
+func (k *composer) del(key []byte) error {
+	_, err := k.plan(func(p *planner) { p.write(&write.Write{Op: shardcmd.Delete, Key: key}) })
+	return err
 }
 
 // prefetch reads in one step keys that the function has derived.

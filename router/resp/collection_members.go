@@ -36,8 +36,7 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 // Without any it deletes the key.
 func (k *composer) replace(key []byte, store collection.Op) (collection.Value, error) {
 	if len(store.Args) == 0 {
-		_, err := k.del(key)
-		return intValue(0), err
+		return intValue(0), k.del(key)
 	}
 	return k.run(key, store)
 }

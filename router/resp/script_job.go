@@ -100,6 +100,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 	s.Done = func(err error) {
 		j.ctx = nil
 		j.tx = nil
+		j.body, j.keys, s.Keys = nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
 		j.err = err
 		respond(&kvpb.Response{})
 	}
