@@ -90,8 +90,8 @@ func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
 // malformedOp is why an op does not parse. It is the router's fault, not the store's.
 type malformedOp struct{ error }
 
-// reply runs an op that reads, and sets its reply in got. It returns the bytes that the op has visited.
-func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (visited int, err error) {
+// reply runs an op that reads, and sets its reply in got. It returns the work of the op.
+func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (work int, err error) {
 	op, err := collection.ParseOp(encoded)
 	if err != nil {
 		return 0, malformedOp{err}
@@ -105,7 +105,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (vi
 		r.describe(&k.record, got)
 	}
 	got.IsReply, got.Value, got.Length = true, result.Reply, uint64(len(result.Reply))
-	return result.Visited, nil
+	return result.Work, nil
 }
 
 // readPinGet runs on a reader. Like a page of the pin, it expires records by the pin's time.

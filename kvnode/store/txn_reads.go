@@ -87,7 +87,7 @@ type fetcher struct {
 
 	records []kvpb.GetResponse
 	stamps  []uint64 // zero for a key without a record
-	visited int      // bytes, by all ops
+	work    int      // of all ops
 	err     error
 }
 
@@ -107,18 +107,18 @@ func (f *fetcher) readNext(ask *kvpb.FetchRequest, first int) (n int) {
 
 // runOp sets the reply of an op, and the stamp of the head that it has read.
 func (f *fetcher) runOp(i int, key, op []byte) {
-	got, visited := &f.records[i], 0
+	got, work := &f.records[i], 0
 	f.err = f.request.readKey(key, func(k *keyReader) (err error) {
 		f.stamps[i] = k.record.Version
-		visited, err = f.request.reply(k, op, got)
+		work, err = f.request.reply(k, op, got)
 		return err
 	})
 	if len(got.Value) > f.room {
 		got.Value = nil
 	}
 	f.room -= len(got.Value)
-	f.visited += visited
-	if f.visited > command.MaxOutput {
+	f.work += work
+	if f.work > command.MaxOutput {
 		f.err = kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction reads more than %d MiB of collections in one shard: split it", command.MaxOutput>>20)
 	}
 }

@@ -57,20 +57,15 @@ func loadPiece(c *call, op *Op) error {
 		return failed(fmt.Sprintf("ERR the key does not wait for a piece of a %s at offset %d: load it again from its first piece", p.Type, p.Offset))
 	}
 	c.typ = p.Type
-	l := layouts[c.typ]
 	for _, e := range p.Elements {
-		if err := l.load(c, e); err != nil {
+		if err := layouts[c.typ].load(c, e); err != nil {
 			return err
 		}
 	}
 	c.reply.OK()
-	if !p.Last {
-		c.loadedSoFar += uint64(len(p.Elements))
-		return nil
-	}
-	c.loadedSoFar = 0
-	if l.loaded != nil {
-		return l.loaded(c)
+	c.loadedSoFar += uint64(len(p.Elements))
+	if p.Last {
+		c.loadedSoFar = 0
 	}
 	return nil
 }

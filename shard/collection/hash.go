@@ -32,13 +32,13 @@ const HashWithValues = 1
 // hashLayout is described in hash_members.go.
 var hashLayout = layout{
 	ops: []spec{
-		{code: HSet, name: "hset", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSet},
+		{code: HSet, name: "hset", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSet, remedy: fewerMembers},
 		{code: HSetNX, name: "hsetnx", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSetIfAbsent},
-		{code: HDel, name: "hdel", event: "hdel", does: writes, args: 1, run: removeMembers},
+		{code: HDel, name: "hdel", event: "hdel", does: writes, args: 1, run: removeMembers, remedy: fewerMembers},
 		{code: HIncrBy, name: "hincrby", event: "hincrby", does: reads | writes | grows, ints: 1, args: 1, valid: validField, run: hashIncrement},
 		{code: HIncrByFloat, name: "hincrbyfloat", event: "hincrbyfloat", does: reads | writes | grows, args: 2, valid: validField, run: hashIncrementFloat},
 		{code: HGet, name: "hget", does: reads, args: 1, run: hashGet},
-		{code: HMGet, name: "hmget", does: reads, args: 1, run: hashGetMany},
+		{code: HMGet, name: "hmget", does: reads, args: 1, run: hashGetMany, remedy: fewerMembers},
 		{code: HExists, name: "hexists", does: reads, args: 1, run: hasMember},
 		{code: HStrLen, name: "hstrlen", does: reads, args: 1, run: hashValueLength},
 		{code: HLen, name: "hlen", does: reads, run: countMembers},

@@ -101,7 +101,7 @@ func inspect(s Stored) (*call, error) {
 	}
 	limits := treeLimits
 	limits.Reads = math.MaxInt
-	limits.VisitedBytes = math.MaxInt
+	limits.Work = math.MaxInt
 	c := &call{exists: true, typ: s.Type}
 	return c, c.open(s.Body, s.Nodes, &limits)
 }

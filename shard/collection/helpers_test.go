@@ -9,7 +9,7 @@ import (
 )
 
 // smallNodes give a few dozen elements a tree of several levels.
-var smallNodes = tree.Limits{NodeBytes: 64, RootLeafBytes: 128, InlineBytes: 24, Reads: MaxNodes, VisitedBytes: MaxVisited}
+var smallNodes = tree.Limits{NodeBytes: 64, RootLeafBytes: 128, InlineBytes: 24, Reads: MaxNodes, Work: MaxWork}
 
 // failer is a *testing.T or a *rapid.T.
 type failer interface {

@@ -11,14 +11,14 @@ const (
 	// MaxOp and MaxReply bound the encoded forms. They leave room for a key in a message of 8 MiB.
 	MaxOp    = 8<<20 - 16<<10
 	MaxReply = MaxOp
-	// MaxNodes and MaxVisited bound the nodes that an op reads, and their bytes.
-	MaxNodes   = 1 << 16
-	MaxVisited = 128 << 20
+	// MaxNodes bounds the nodes that an op reads, and MaxWork all that it does in its tree.
+	MaxNodes = 1 << 16
+	MaxWork  = 128 << 20
 )
 
 var treeLimits = tree.Limits{
 	NodeBytes: 1 << 10, RootLeafBytes: 4 << 10, InlineBytes: 256,
-	Reads: MaxNodes, VisitedBytes: MaxVisited,
+	Reads: MaxNodes, Work: MaxWork,
 }
 
 func checkNames(names ...[]byte) error {

@@ -249,7 +249,7 @@ func TestASearchSkipsLargeValuesThatCannotMatch(t *testing.T) {
 	large := strings.Repeat("x", 10_000)
 	k.run(Op{Code: RPush, Args: argsOf("a"+large, large, large+"b", "c"+large)})
 	k.expectPlain(Op{Code: LPos, Ints: []int64{1, 0}, Args: argsOf("c" + large)}, "3")
-	if k.last.Visited > 2*len(large) {
-		t.Errorf("the search has read %d bytes", k.last.Visited)
+	if k.last.Work > 2*len(large) {
+		t.Errorf("the search has read %d bytes", k.last.Work)
 	}
 }

@@ -1,7 +1,6 @@
 package collection
 
 import (
-	"errors"
 	"iter"
 
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -21,6 +20,17 @@ func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
 	}
 	return ranks{r.from + offset, r.from + offset + count}
 }
+
+// first returns the first n ranks, or all unless n is positive.
+func (r ranks) first(n int64) ranks {
+	if n <= 0 {
+		return r
+	}
+	return r.window(0, uint64(n), false)
+}
+
+// last is first for the other end.
+func (r ranks) last(n int64) ranks { return ranks{r.to - r.first(n).len(), r.to} }
 
 func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
 	if fromEnd {
@@ -75,19 +85,6 @@ func magnitude(n int64) uint64 {
 		return -uint64(n)
 	}
 	return uint64(n)
-}
-
-const smallerRange = "ask for a smaller range"
-
-// withRemedy gives an op its own advice for when it exceeds the limit on work (C11).
-func withRemedy(run func(*call, *Op) error, remedy string) func(*call, *Op) error {
-	return func(c *call, op *Op) error {
-		err := tree.Guard(func() error { return run(c, op) })
-		if errors.Is(err, tree.ErrTooMuch) {
-			return tooLarge("the command would read more than %d records or %d bytes of the collection; nothing was changed: %s", MaxNodes, MaxVisited, remedy)
-		}
-		return err
-	}
 }
 
 // maxDrawnRanks bounds the work of an op that may return an element many times.

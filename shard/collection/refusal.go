@@ -37,11 +37,19 @@ var (
 	errWrongType = &Refusal{WrongType, WrongTypeText}
 	errLoading   = &Refusal{Loading, LoadingText}
 
-	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: "+
-		"ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN", MaxReply)
-	errTooMuchWork = tooLarge("the command would read more than %d records or %d bytes of the collection; nothing was changed: "+
-		"ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN", MaxNodes, MaxVisited)
+	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: %s", MaxReply, smallerReply)
 )
+
+// Remedies for an op that exceeds a limit.
+const (
+	smallerReply = "ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN"
+	smallerRange = "ask for a smaller range"
+	fewerMembers = "name fewer members or fields in one command"
+)
+
+func tooMuchWork(remedy string) error {
+	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s", MaxNodes, MaxWork, remedy)
+}
 
 // failed takes the whole text, because Redis's errors begin with various words.
 func failed(text string) error { return &Refusal{Failed, text} }

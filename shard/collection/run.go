@@ -46,8 +46,8 @@ type Result struct {
 	Type Type
 	Body []byte
 	tree.Changes
-	// Visited counts the bytes that the op has read and decoded, even if it was refused.
-	Visited int
+	// Work is that of the tree, and the bytes of the reply that the op has built, even if it was refused.
+	Work int
 }
 
 // Run executes an op. The error is one of s.Nodes, unchanged, or wraps ErrCorrupt.
@@ -91,10 +91,14 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	}
 	defer c.tree.Close()
 	before := c.header
-	if err := tree.Guard(func() error { return spec.run(c, op) }); err != nil {
-		return refused(err, c.tree.Visited())
+	err = tree.Guard(func() error { return spec.run(c, op) })
+	if errors.Is(err, tree.ErrTooMuch) {
+		err = tooMuchWork(cmp.Or(spec.remedy, smallerReply))
 	}
-	result := Result{Reply: c.reply.Reply(), Visited: c.tree.Visited()}
+	if err != nil {
+		return refused(err, c.work())
+	}
+	result := Result{Reply: c.reply.Reply(), Work: c.work()}
 	if c.tree.Changed() || c.header != before || op.Code == Load {
 		c.commit(&result, s.Exists)
 	}
@@ -110,6 +114,8 @@ func (c *call) open(body []byte, nodes Nodes, limits *tree.Limits) error {
 	c.tree, err = tree.Open(state, nodes, limits)
 	return err
 }
+
+func (c *call) work() int { return c.tree.Work() + len(c.reply.Reply()) }
 
 // commit completes the result of an op that has written something.
 func (c *call) commit(result *Result, keyExists bool) {
@@ -137,15 +143,12 @@ func (c *call) size() uint64 {
 }
 
 // refused turns a refusal into a result, and returns any other error.
-func refused(err error, visited int) (Result, error) {
-	if errors.Is(err, tree.ErrTooMuch) {
-		err = errTooMuchWork
-	}
+func refused(err error, work int) (Result, error) {
 	refusal, ok := errors.AsType[*Refusal](err)
 	if !ok {
 		return Result{}, err
 	}
 	var b Builder
 	b.Error(refusal.Text)
-	return Result{Reply: b.Reply(), Refused: refusal.Reason, Visited: visited}, nil
+	return Result{Reply: b.Reply(), Refused: refusal.Reason, Work: work}, nil
 }

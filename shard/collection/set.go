@@ -31,10 +31,10 @@ var setLayout = layout{
 		setAddition(SInterStore, "sinterstore", replaces),
 		setAddition(SUnionStore, "sunionstore", replaces),
 		setAddition(SDiffStore, "sdiffstore", replaces),
-		{code: SRem, name: "srem", event: "srem", does: writes, args: 1, run: removeMembers},
+		{code: SRem, name: "srem", event: "srem", does: writes, args: 1, run: removeMembers, remedy: fewerMembers},
 		{code: SPop, name: "spop", event: "spop", does: reads | writes, valid: validPopCount, run: setPop},
 		{code: SIsMember, name: "sismember", does: reads, args: 1, run: hasMember},
-		{code: SMIsMember, name: "smismember", does: reads, args: 1, run: setHasMany},
+		{code: SMIsMember, name: "smismember", does: reads, args: 1, run: setHasMany, remedy: fewerMembers},
 		{code: SCard, name: "scard", does: reads, run: countMembers},
 		{code: SMembers, name: "smembers", does: reads, run: listMembers(KindSet, writeName)},
 		{code: SRandMember, name: "srandmember", does: reads, run: setRandom},
@@ -47,7 +47,7 @@ var setLayout = layout{
 
 func setAddition(code Code, name string, also actions) spec {
 	valid := func(op *Op) error { return checkNames(op.Args...) }
-	return spec{code: code, name: name, event: name, does: writes | grows | also, args: 1, valid: valid, run: setAdd}
+	return spec{code: code, name: name, event: name, does: writes | grows | also, args: 1, valid: valid, run: setAdd, remedy: fewerMembers}
 }
 
 func setAdd(c *call, op *Op) error {

@@ -98,7 +98,10 @@ var streamLayout = layout{
 			code: XCreateConsumer, name: "xgroup|createconsumer", event: "xgroup-createconsumer", does: writes | grows, args: 2,
 			valid: validGroupNames(2), run: onGroup(groupCreateConsumer),
 		},
-		{code: XDelConsumer, name: "xgroup|delconsumer", event: "xgroup-delconsumer", does: writes, args: 2, run: onGroup(groupDeleteConsumer)},
+		{
+			code: XDelConsumer, name: "xgroup|delconsumer", event: "xgroup-delconsumer", does: writes, args: 2,
+			run: onGroup(groupDeleteConsumer), remedy: "first acknowledge or claim the consumer's pending entries in parts",
+		},
 		{code: XHasGroup, name: "xhasgroup", does: reads, args: 1, run: onGroup(groupExists)},
 		// Deliveries do not count as growth, so that consumers can drain a stream at a low disk.
 		{code: XReadGroup, name: "xreadgroup", does: reads | writes, ints: 3, args: 2, valid: validGroupNames(2), run: onGroup(groupRead)},
@@ -152,45 +155,29 @@ func (s stream) topID() StreamID {
 
 func entryKey(id StreamID) []byte { return id.keyUnder([]byte{entryTag}) }
 
-// span is the ranks from from up to, but without, to.
-type span struct{ from, to uint64 }
-
-func (r span) size() uint64 { return r.to - r.from }
-
-// first returns the first n ranks, or all unless n is positive.
-func (r span) first(n int64) span {
-	if n > 0 && uint64(n) < r.size() {
-		r.to = r.from + uint64(n)
-	}
-	return r
-}
-
-// last is first for the other end.
-func (r span) last(n int64) span { return span{r.to - r.first(n).size(), r.to} }
-
-func (s stream) ascend(r span) iter.Seq[tree.Entry] { return s.tree.Ascend(r.from, r.to) }
+func (s stream) ascend(r ranks) iter.Seq[tree.Entry] { return s.tree.Ascend(r.from, r.to) }
 
 // between finds the keys that consist of prefix and an ID from first to last.
-func (s stream) between(prefix []byte, first, last StreamID) span {
+func (s stream) between(prefix []byte, first, last StreamID) ranks {
 	from, _ := s.tree.Rank(first.keyUnder(prefix))
 	to, found := s.tree.Rank(last.keyUnder(prefix))
 	if found {
 		to++
 	}
-	return span{from, max(from, to)}
+	return ranks{from, max(from, to)}
 }
 
 // after finds the keys that consist of prefix and an ID above id.
-func (s stream) after(prefix []byte, id StreamID) span {
+func (s stream) after(prefix []byte, id StreamID) ranks {
 	first, ok := id.Next()
 	if !ok {
-		return span{}
+		return ranks{}
 	}
 	return s.between(prefix, first, MaxStreamID())
 }
 
 // under finds the keys that begin with prefix, whose first byte is a tag.
-func (s stream) under(prefix []byte) span {
+func (s stream) under(prefix []byte) ranks {
 	end := bytes.Clone(prefix)
 	for end[len(end)-1] == 0xff {
 		end = end[:len(end)-1]
@@ -198,13 +185,19 @@ func (s stream) under(prefix []byte) span {
 	end[len(end)-1]++
 	from, _ := s.tree.Rank(prefix)
 	to, _ := s.tree.Rank(end)
-	return span{from, to}
+	return ranks{from, to}
 }
+
+// maxEntryFields lets every entry fit into a reply, where each word takes a byte more.
+const maxEntryFields = 1 << 19
 
 // validEntry checks the fields and values of an entry, which are stored as one value.
 func validEntry(words [][]byte) error {
 	if len(words) == 0 || len(words)%2 != 0 {
 		return invalid("an entry of a stream needs one or more fields, each with a value")
+	}
+	if len(words) > 2*maxEntryFields {
+		return tooLarge("a stream entry has more than %d fields, the maximum: add several entries", maxEntryFields)
 	}
 	if entryBytes(words) > MaxValue {
 		return tooLarge("the fields and values of a stream entry have more than %d bytes, the maximum: add several entries", MaxValue)

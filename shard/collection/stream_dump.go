@@ -167,10 +167,10 @@ func (r *elementReader) complete() bool { return !r.malformed && len(r.words) ==
 // streamCheck checks the length and the last ID, and that each pending entry has one owner.
 func streamCheck(c *call) error {
 	s := stream{c}
-	if entries := s.under([]byte{entryTag}); entries != (span{0, s.length()}) || s.lastID().less(s.topID()) {
+	if entries := s.under([]byte{entryTag}); entries != (ranks{0, s.length()}) || s.lastID().less(s.topID()) {
 		return fmt.Errorf("a stream of length %d with the last ID %s has the entries %v", s.length(), s.lastID().Text(), entries)
 	}
-	if all, owned := s.under([]byte{pendingTag}).size(), s.under([]byte{ownedTag}).size(); all != owned {
+	if all, owned := s.under([]byte{pendingTag}).len(), s.under([]byte{ownedTag}).len(); all != owned {
 		return fmt.Errorf("a stream has %d pending entries, and its consumers have %d", all, owned)
 	}
 	for e := range s.ascend(s.under([]byte{consumerTag})) {

@@ -11,9 +11,10 @@ const (
 	trimStep = 100
 
 	// One XRead or XReadGroup returns no more than this, but at least one entry. Its reader asks again
-	// anyway, and would never get past a backlog if a large reply were refused.
+	// anyway, and would never get past a backlog if a large reply were refused. The reply has up
+	// to twice the bytes of its entries, and their IDs.
 	maxReadEntries = 10_000
-	maxReadBytes   = 4 << 20
+	maxReadBytes   = 7 << 19
 )
 
 const errNoSuchKey = "ERR no such key"

@@ -185,7 +185,7 @@ func groupDestroy(c *call, op *Op) error {
 }
 
 func (s stream) removeUnder(prefix []byte) {
-	if r := s.under(prefix); r.size() > 0 {
+	if r := s.under(prefix); r.len() > 0 {
 		s.tree.Remove(r.from, r.to)
 	}
 }
@@ -212,7 +212,7 @@ func groupDeleteConsumer(g *group, op *Op) error {
 }
 
 // idsOf returns the IDs with which the keys in r end.
-func (s stream) idsOf(r span) (ids []StreamID) {
+func (s stream) idsOf(r ranks) (ids []StreamID) {
 	for e := range s.ascend(r) {
 		ids = append(ids, streamIDOf(e.Key))
 	}

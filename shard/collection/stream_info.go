@@ -7,7 +7,7 @@ func streamInfo(c *call, _ *Op) error {
 	}
 	s.reply.Begin(KindMap)
 	s.replyCounters()
-	s.field("groups").Count(s.groups().size())
+	s.field("groups").Count(s.groups().len())
 	s.replyEdge("first-entry", 0)
 	s.replyEdge("last-entry", s.length()-1)
 	s.reply.End()
@@ -20,7 +20,7 @@ func (s stream) field(name string) *Builder {
 	return &s.reply
 }
 
-func (s stream) groups() span { return s.under([]byte{groupTag}) }
+func (s stream) groups() ranks { return s.under([]byte{groupTag}) }
 
 // replyCounters estimates the fields about the radix tree of Redis, because no reply may depend on
 // the shape of ours (C5).
@@ -52,7 +52,7 @@ func streamInfoFull(c *call, op *Op) error {
 	s.reply.Begin(KindMap)
 	s.replyCounters()
 	s.field("entries")
-	s.replyEntries(s.ascend(span{0, s.length()}.first(count)))
+	s.replyEntries(s.ascend(ranks{0, s.length()}.first(count)))
 	s.field("groups").Begin(KindArray)
 	for e := range s.ascend(s.groups()) {
 		s.groupOf(e).replyFull(count)
@@ -99,7 +99,7 @@ func (g *group) replyIfKnown(name string, n int64, known bool) {
 // replyPending describes the pending entries of the group, or those of a consumer.
 func (g *group) replyPending(prefix []byte, count int64) {
 	all := g.under(prefix)
-	g.field("pel-count").Count(all.size())
+	g.field("pel-count").Count(all.len())
 	g.field("pending").Begin(KindArray)
 	for p := range g.pendingIn(all.first(count)) {
 		g.reply.Begin(KindArray)
@@ -124,8 +124,8 @@ func streamInfoGroups(c *call, _ *Op) error {
 		g := s.groupOf(e)
 		g.reply.Begin(KindMap)
 		g.field("name").Bulk(g.name)
-		g.field("consumers").Count(g.under(g.prefix(consumerTag)).size())
-		g.field("pending").Count(g.under(g.prefix(pendingTag)).size())
+		g.field("consumers").Count(g.under(g.prefix(consumerTag)).len())
+		g.field("pending").Count(g.under(g.prefix(pendingTag)).len())
 		g.replyPosition()
 		g.reply.End()
 	}
@@ -142,7 +142,7 @@ func groupInfoConsumers(g *group, _ *Op) error {
 		}
 		g.reply.Begin(KindMap)
 		g.field("name").Bulk(m.name)
-		g.field("pending").Count(g.under(g.ownedPrefix(m.name)).size())
+		g.field("pending").Count(g.under(g.ownedPrefix(m.name)).len())
 		g.field("idle").Int(g.since(m.seen))
 		g.field("inactive").Int(inactive)
 		g.reply.End()

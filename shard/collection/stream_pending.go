@@ -37,7 +37,7 @@ func pendingOf(e tree.Entry) pending {
 }
 
 // pendingIn yields the pending entries in r, which lies among those of the group or those of a consumer.
-func (g *group) pendingIn(r span) iter.Seq[pending] {
+func (g *group) pendingIn(r ranks) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
 		for e := range g.ascend(r) {
 			if e.Key[0] == ownedTag {
@@ -101,8 +101,8 @@ func groupSummarizePending(g *group, _ *Op) error {
 	all := g.under(g.prefix(pendingTag))
 	g.reply.Begin(KindArray)
 	defer g.reply.End()
-	g.reply.Count(all.size())
-	if all.size() == 0 {
+	g.reply.Count(all.len())
+	if all.len() == 0 {
 		g.reply.Null()
 		g.reply.Null()
 		g.reply.NullArray()
@@ -114,7 +114,7 @@ func groupSummarizePending(g *group, _ *Op) error {
 	defer g.reply.End()
 	for e := range g.ascend(g.under(g.prefix(consumerTag))) {
 		name := consumerOf(e).name
-		if owned := g.under(g.ownedPrefix(name)).size(); owned > 0 {
+		if owned := g.under(g.ownedPrefix(name)).len(); owned > 0 {
 			g.reply.Begin(KindArray)
 			g.reply.Bulk(name)
 			g.reply.Text(strconv.FormatUint(owned, 10))

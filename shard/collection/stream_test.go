@@ -270,7 +270,7 @@ func TestOnlyARetryThatFindsNothingChangesNothing(t *testing.T) {
 }
 
 func TestReadersGetPastABacklogThatExceedsAReply(t *testing.T) {
-	k := fillStream(t, 5, make([]byte, 2<<20-10))
+	k := fillStream(t, 5, make([]byte, maxReadBytes/2-10))
 	k.expectStream("OK", XGroupCreate, 0, "g 0", unknownRead)
 	if k.run(Op{Code: XRange, Ints: []int64{0, 0, -1, -1, -1}}); k.last.Refused != TooLarge {
 		t.Fatal("the whole stream fits a reply")

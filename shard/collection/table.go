@@ -46,9 +46,8 @@ type layout struct {
 	keepsEmpty bool
 	// dump passes the elements to add, from the one with the given number on, until add returns false.
 	dump func(c *call, from uint64, add func(Element) bool)
-	// load adds an element that any client may have sent. loaded, if set, runs after the last one.
-	load   func(c *call, e Element) error
-	loaded func(c *call) error
+	// load adds an element that any client may have sent.
+	load func(c *call, e Element) error
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error
 }
@@ -72,6 +71,8 @@ type spec struct {
 	valid      func(op *Op) error
 	// run writes exactly one value to the reply, or returns a *Refusal.
 	run func(c *call, op *Op) error
+	// remedy is the advice for an op that exceeds the limit on work (C11), unless it is smallerReply.
+	remedy string
 
 	typ Type // set by newTable; String if the op works on all collections
 }

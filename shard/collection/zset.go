@@ -71,15 +71,15 @@ const fewerRemovals = "remove the range in parts of 10,000 members, with ZREMRAN
 
 var sortedSetLayout = layout{
 	ops: []spec{
-		{code: ZAdd, name: "zadd", event: "zadd", does: writes | grows, args: 1, valid: validScoredMembers, run: withRemedy(zsetAdd, fewerMembers)},
+		{code: ZAdd, name: "zadd", event: "zadd", does: writes | grows, args: 1, valid: validScoredMembers, run: zsetAdd, remedy: fewerMembers},
 		{code: ZIncr, name: "zincr", event: "zincr", does: reads | writes | grows, args: 1, valid: validScoredMembers, run: zsetIncrement},
-		{code: ZRem, name: "zrem", event: "zrem", does: writes, args: 1, run: withRemedy(zsetRemove, fewerMembers)},
+		{code: ZRem, name: "zrem", event: "zrem", does: writes, args: 1, run: zsetRemove, remedy: fewerMembers},
 		{code: ZCard, name: "zcard", does: reads, run: zsetLen},
 		{code: ZScore, name: "zscore", does: reads, args: 1, run: zsetScore},
-		{code: ZMScore, name: "zmscore", does: reads, args: 1, run: withRemedy(zsetScores, fewerMembers)},
+		{code: ZMScore, name: "zmscore", does: reads, args: 1, run: zsetScores, remedy: fewerMembers},
 		{code: ZRank, name: "zrank", does: reads, args: 1, run: zsetRank},
 		{code: ZCount, name: "zcount", does: reads, valid: validMemberRange, run: zsetCount},
-		{code: ZRange, name: "zrange", does: reads, valid: validMemberRange, run: withRemedy(zsetRange, smallerRange)},
+		{code: ZRange, name: "zrange", does: reads, valid: validMemberRange, run: zsetRange, remedy: smallerRange},
 		removeRangeSpec(ZRemRangeByRank, "zremrangebyrank"),
 		removeRangeSpec(ZRemRangeByScore, "zremrangebyscore"),
 		removeRangeSpec(ZRemRangeByLex, "zremrangebylex"),
@@ -101,10 +101,8 @@ var sortedSetLayout = layout{
 	check: func(c *call) error { return c.zset().check() },
 }
 
-const fewerMembers = "name fewer members in one command"
-
 func removeRangeSpec(code Code, name string) spec {
-	return spec{code: code, name: name, event: name, does: writes, valid: validMemberRange, run: withRemedy(zsetRemoveRange, fewerRemovals)}
+	return spec{code: code, name: name, event: name, does: writes, valid: validMemberRange, run: zsetRemoveRange, remedy: fewerRemovals}
 }
 
 func storeSortedSpec(code Code, name string) spec {

@@ -88,7 +88,8 @@ func (z zset) removeRanks(r ranks) {
 	}
 }
 
-// maxRewrittenMembers bounds the time of one removal. New nodes do not count towards the limits on reads.
+// maxRewrittenMembers keeps one removal well below the limit on work, which would end it only after
+// seconds.
 const maxRewrittenMembers = 1 << 18
 
 // scoreKeys takes ranks of the tree.

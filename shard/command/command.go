@@ -26,8 +26,8 @@ const (
 	MaxBatchBytes = 8 << 20
 	// MaxTxnReturned bounds the value bytes that a Txn returns.
 	MaxTxnReturned = 8 << 20
-	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the nodes that its
-	// ops visit (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
+	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the work of its
+	// ops (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
 	// must be retried.
 	MaxOutput = 128 << 20
 	// MaxDeletes bounds what one DeleteRange removes.

@@ -10,7 +10,7 @@ import (
 // unless all of them are applied.
 func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	e.Store.Savepoint()
-	writtenBefore := e.BytesWritten
+	workBefore := e.Work
 	out := Outcome{Applied: true, Writes: make([]Outcome, len(c.Writes))}
 	for i := range c.Writes {
 		var err error
@@ -20,7 +20,7 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 		if c.Atomic && !out.Writes[i].Applied {
 			out.Applied = false
 		}
-		if e.BytesWritten-writtenBefore > command.MaxOutput {
+		if e.overworked(workBefore) {
 			out = Outcome{Writes: slices.Repeat([]Outcome{{Refusal: BatchTooLarge}}, len(c.Writes))}
 			break
 		}

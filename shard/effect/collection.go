@@ -52,9 +52,9 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	}
 	change := changeOf(c, &result, before)
 	change.Replaced, change.Op.NowMs = stored, e.Store.Now()
-	e.BytesWritten += len(result.Body)
+	e.Work += len(result.Body)
 	for i := range result.Written {
-		e.BytesWritten += len(result.Written[i].Data)
+		e.Work += len(result.Written[i].Data)
 	}
 	out.Expiry = change.Record.Expiry
 	out.Version, err = e.Store.Write(change)
@@ -110,7 +110,7 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 		s.Body, s.Nodes = r.Value, e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
-	e.BytesWritten += result.Visited // C11
+	e.Work += result.Work // C11
 	return result, err
 }
 

@@ -52,9 +52,9 @@ type Change struct {
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
-	// BytesWritten counts the bytes of the values and nodes written, even if they were rolled back, and
-	// of the nodes that ops have visited.
-	BytesWritten int
+	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
+	// were rolled back.
+	Work int
 	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
 	bytesRead uint64
 	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.
@@ -73,6 +73,9 @@ func (e *Evaluator) Apply(c *command.Command) (Outcome, error) {
 		return e.one(c)
 	}
 }
+
+// overworked reports whether a batch or a transaction has exceeded its limit, given Work at its start.
+func (e *Evaluator) overworked(workBefore int) bool { return e.Work-workBefore > command.MaxOutput }
 
 // one runs a command of one key.
 func (e *Evaluator) one(c *command.Command) (Outcome, error) {
@@ -176,7 +179,7 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 		out.Version, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})
 	case store:
 		next.Version = 0
-		e.BytesWritten += len(next.Value)
+		e.Work += len(next.Value)
 		out.Version, err = e.Store.Write(Change{Key: c.Key, Record: next, Replaced: stored, Kind: c.Kind, Expiry: c.Expiry})
 		out.Expiry = next.Expiry
 	}

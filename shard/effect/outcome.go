@@ -133,8 +133,8 @@ const (
 	SessionExpired
 	// BatchTooLarge: the batch would write more than MaxOutput bytes of values.
 	BatchTooLarge
-	// EntryBudgetExceeded: earlier commands of the entry used up MaxOutput. This one was not
-	// executed and may be retried.
+	// EntryBudgetExceeded: earlier commands of the entry used up MaxOutput, or the room for
+	// outcomes (C12). This one had no effect and may be retried.
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel

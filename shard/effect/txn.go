@@ -21,9 +21,10 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 		branch = otherwise
 	}
 	e.Store.Savepoint()
+	workBefore := e.Work
 	out, err := e.runBranch(branch, c.Atomic)
 	if err == nil && !out.Applied { // T3
-		out, err = e.rollBack(branch, out)
+		out, err = e.rollBack(branch, out, workBefore)
 	}
 	out.Else, out.FailedHash = compared.Else, compared.FailedHash
 	out.Time = e.Store.Now()
@@ -60,7 +61,7 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 // them back.
 func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, error) {
 	results := make([]Outcome, len(ops))
-	writtenBefore, readBefore, returned := e.BytesWritten, e.bytesRead, 0
+	workBefore, readBefore, returned := e.Work, e.bytesRead, 0
 	for i := range ops {
 		var err error
 		results[i], err = e.one(&ops[i])
@@ -68,7 +69,7 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, erro
 		switch {
 		case err != nil:
 			return Outcome{}, err
-		case returned > command.MaxTxnReturned, e.BytesWritten-writtenBefore > command.MaxOutput, e.bytesRead-readBefore > command.MaxTxnRead:
+		case returned > command.MaxTxnReturned, e.overworked(workBefore), e.bytesRead-readBefore > command.MaxTxnRead:
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil
@@ -78,8 +79,9 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, erro
 }
 
 // rollBack undoes a branch, and replaces its results with ones from the unchanged state. A client
-// must not see a record that was rolled back, because a later write gets the same version.
-func (e *Evaluator) rollBack(ops []command.Command, out Outcome) (Outcome, error) {
+// must not see a record that was rolled back, because a later write gets the same version. The
+// reads that this repeats count towards the limit on the branch's work.
+func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int) (Outcome, error) {
 	if err := e.Store.Rollback(); err != nil {
 		return Outcome{}, err
 	}
@@ -102,7 +104,7 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome) (Outcome, error
 			return Outcome{}, err
 		}
 		returned += result.BytesReturned()
-		if returned > command.MaxTxnReturned {
+		if returned > command.MaxTxnReturned || e.overworked(workBefore) {
 			return Outcome{Refusal: TxnTooLarge}, nil
 		}
 		out.Writes[i] = result

@@ -81,7 +81,8 @@ func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
 func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	t := Evaluator{Store: &trial{Store: e.Store}}
 	out, err := t.runPart(c, otherwise, &command.Others{})
-	e.BytesWritten += t.BytesWritten
+	workBefore := e.Work
+	e.Work += t.Work
 	b := &Branch{Outcome: out}
 	if err != nil || !out.Applied || !c.Atomic {
 		return b, err
@@ -96,7 +97,7 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 			return nil, err
 		}
 		returned += read.BytesReturned()
-		if returned > command.MaxTxnReturned {
+		if returned > command.MaxTxnReturned || e.overworked(workBefore) {
 			return &Branch{Outcome: Outcome{Refusal: TxnTooLarge}}, nil
 		}
 		if read.Existed || out.Writes[i].Existed {
@@ -142,6 +143,7 @@ func (e *Evaluator) batchPart(writes []command.Command, others *command.Others) 
 
 func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.Others) (Outcome, error) {
 	e.Store.Savepoint()
+	workBefore := e.Work
 	out, err := e.runBranch(ops, atomic)
 	switch {
 	case err != nil:
@@ -153,7 +155,7 @@ func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.
 	case out.Applied:
 		return out, nil
 	}
-	return e.rollBack(ops, out)
+	return e.rollBack(ops, out, workBefore)
 }
 
 // silence removes the results of writes from the outcome of a quiet command (X16).

@@ -54,37 +54,35 @@ func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
 	m.discard(key, id, op.Garbage)
 }
 
-// evaluateOps is Evaluator.Apply for a command that may have ops which write. It keeps their effects only
-// if the session can keep the outcome: a retry could otherwise not return what was popped (C12).
-//
-// The rule also holds without a session, and so bounds the size of responses.
+// evaluateOps is Evaluator.Apply for a command that may have ops which write.
 func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
-	store := records{m}
-	store.Savepoint()
+	records{m}.Savepoint()
 	out, err := m.evaluator.Apply(c)
-	if err != nil || !out.Applied || !c.HasOps(out.Else) {
-		return out, err
+	if err != nil {
+		return effect.Outcome{}, err
 	}
-	switch small, room := m.sessions.keeps(c, &out); {
-	case !small:
-		return effect.Outcome{Refusal: effect.ResultNotKept}, store.Rollback()
-	case !room:
-		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, store.Rollback()
+	if why := m.unkept(c, &out); why != 0 {
+		return effect.Outcome{Refusal: why}, records{m}.Rollback()
 	}
 	return out, nil
 }
 
-// refuseUnkept is the rule of evaluateOps for the home's part of a transaction, which has just run. Its
-// outcome is stored together with the results of the other parts.
-func (m *Machine) refuseUnkept(c *command.Command, result *effect.Outcome) error {
-	if !result.Applied || !c.HasOps(result.Else) {
-		return nil
+// unkept says why a command that has just run must be rolled back, or returns zero. The effects of ops stay
+// only if the session can keep the outcome: a retry could otherwise not return what was popped (C12). The
+// outcome must not change afterwards.
+//
+// The rule also holds without a session, and so bounds the size of responses.
+func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal {
+	if !out.Applied || !c.HasOps(out.Else) {
+		return 0
 	}
-	if small, _ := m.sessions.keeps(c, result); small {
-		return nil
+	switch small, room := m.sessions.keeps(c, out); {
+	case !small:
+		return effect.ResultNotKept
+	case !room:
+		return effect.EntryBudgetExceeded
 	}
-	*result = effect.Outcome{Refusal: effect.ResultNotKept, Else: result.Else}
-	return records{m}.Rollback()
+	return 0
 }
 
 // Written yields the user keys that the open batch has written, in order, each with its new version or

@@ -57,7 +57,7 @@ type Machine struct {
 	sessions      sessions
 	feed          feed
 	txns          txns
-	evaluator     effect.Evaluator // on records; it counts the bytes that the current entry writes
+	evaluator     effect.Evaluator // on records; it counts the work of the current entry
 	savepoint     savepoint
 	bytesReturned int     // of previous values in the current entry's outcomes
 	loaded        bool    // Load has run
@@ -238,7 +238,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 	}
 	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
-	m.evaluator.BytesWritten, m.bytesReturned = 0, 0
+	m.evaluator.Work, m.bytesReturned = 0, 0
 	if err == nil {
 		m.state.Time = max(m.state.Time, h.Time)
 		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
@@ -317,5 +317,5 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 // exceedsEntryBudget reports whether a command must wait for a later entry, because the earlier
 // ones of this entry have produced too much.
 func (m *Machine) exceedsEntryBudget(c *command.Command) bool {
-	return m.evaluator.BytesWritten+m.bytesReturned >= command.MaxOutput && c.MayAmplify()
+	return m.evaluator.Work+m.bytesReturned >= command.MaxOutput && c.MayAmplify()
 }

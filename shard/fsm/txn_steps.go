@@ -121,6 +121,9 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	if err != nil {
 		return effect.Outcome{}, err
 	}
+	if result.Refusal == effect.EntryBudgetExceeded { // the attempt stays undecided
+		return effect.Outcome{Refusal: result.Refusal}, nil
+	}
 	m.bytesReturned += result.BytesReturned()
 	if c.Session.Client != 0 {
 		m.sessions.record(c, &result, index, m.state.Time)
@@ -145,11 +148,14 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 		compared.Else, compared.FailedHash = true, c.Step.Hash
 	}
 	result, err := m.evaluator.RunPart(c, compared.Else, c.Step.OthersOf(compared.Else))
-	if err == nil {
-		err = m.refuseUnkept(c, &result)
+	if err != nil {
+		return effect.Outcome{}, err
 	}
 	result.FailedHash = compared.FailedHash
-	return result, err
+	if why := m.unkept(c, &result); why != 0 {
+		return effect.Outcome{Refusal: why, Else: result.Else, FailedHash: result.FailedHash}, records{m}.Rollback()
+	}
+	return result, nil
 }
 
 // recall returns what the session and the records say of the attempt of a TxnDecide or TxnAbort,
@@ -212,7 +218,7 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	}
 	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: h.Time, level: h.Level}}
 	out, err := run(&e, &c)
-	m.evaluator.BytesWritten += e.BytesWritten
+	m.evaluator.Work += e.Work
 	return out, err
 }
 

@@ -47,6 +47,7 @@ func (t *Tree) export(e *entry) Entry { return Entry{Key: e.key, tree: t, held: 
 
 // Get returns the entry of a key.
 func (t *Tree) Get(key []byte) (Entry, bool) {
+	t.charge(lookupWork + len(key))
 	n := t.root
 	for n.inner {
 		n = t.child(&n.entries[n.childOfKey(key)])
@@ -60,6 +61,7 @@ func (t *Tree) Get(key []byte) (Entry, bool) {
 
 // Rank returns how many entries are below a key, and whether the key itself has one.
 func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
+	t.charge(lookupWork + len(key))
 	n := t.root
 	for n.inner {
 		i := n.childOfKey(key)
@@ -74,6 +76,7 @@ func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
 
 // At returns the entry with a rank, which must be below Len.
 func (t *Tree) At(rank uint64) Entry {
+	t.charge(lookupWork)
 	n := t.root
 	for n.inner {
 		var i int

@@ -27,13 +27,13 @@ type Limits struct {
 	RootLeafBytes int
 	// A value above InlineBytes is a node of its own, once the tree has outgrown its root.
 	InlineBytes int
-	// Reads and VisitedBytes bound what one Tree takes from Nodes, and so its time and memory.
-	Reads, VisitedBytes int
+	// Reads bounds the nodes that one Tree takes from Nodes. Work bounds its time and memory; see Tree.Work.
+	Reads, Work int
 }
 
 var (
-	// ErrTooMuch ends an operation that exceeds Limits.Reads or Limits.VisitedBytes.
-	ErrTooMuch = errors.New("the operation reads too many nodes")
+	// ErrTooMuch ends an operation that exceeds Limits.Reads or Limits.Work.
+	ErrTooMuch = errors.New("the operation takes too much work")
 	// ErrCorrupt marks stored bytes that no Tree has written.
 	ErrCorrupt = errors.New("corrupt collection")
 )
@@ -58,7 +58,7 @@ type Tree struct {
 	// numbered counts the nodes that the tree has ever had.
 	numbered uint64
 
-	reads, visited int
+	reads, work    int
 	freed, garbage []uint64
 }
 
@@ -96,8 +96,16 @@ type entry struct {
 	child *node
 }
 
-// entryMemory is about what a decoded entry takes.
-const entryMemory = 72
+// Work is counted in bytes. These weights let none take much more than 20 ns, unless it waits for a
+// disk. They decide which operations fail, so they belong to a feature level.
+const (
+	// entryWork is about the memory of a decoded entry that is kept.
+	entryWork = 72
+	// lookupWork and changeWork, with the length of the key, stand for one path through nodes that are
+	// in memory already.
+	lookupWork = 32
+	changeWork = 96
+)
 
 // Open starts an operation on the state that Commit has returned. An empty state is an empty tree.
 // The caller should Close it.
@@ -133,15 +141,15 @@ func Abort(err error) { panic(aborted{err}) }
 // Len is the number of entries.
 func (t *Tree) Len() uint64 { return t.root.count() }
 
-// Visited is the number of bytes that the operation has read and decoded. It does not depend on
-// what Nodes has cached.
-func (t *Tree) Visited() int { return t.visited }
+// Work measures the operation so far: the bytes that it has read and decoded, and a weight for each
+// lookup and change. It does not depend on what Nodes has cached.
+func (t *Tree) Work() int { return t.work }
 
 // child returns the child of an inner node's entry, and keeps it in memory.
 func (t *Tree) child(e *entry) *node {
 	if e.child == nil {
 		e.child = t.decode(e)
-		t.visit(entryMemory * len(e.child.entries))
+		t.charge(entryWork * len(e.child.entries))
 	}
 	return e.child
 }
@@ -167,13 +175,13 @@ func (t *Tree) read(number uint64) []byte {
 	if err != nil {
 		Abort(err)
 	}
-	t.visit(len(data))
+	t.charge(max(len(data), t.limits.NodeBytes)) // a short node takes a read too
 	return data
 }
 
-func (t *Tree) visit(bytes int) {
-	t.visited += bytes
-	if t.visited > t.limits.VisitedBytes {
+func (t *Tree) charge(work int) {
+	t.work += work
+	if t.work > t.limits.Work {
 		Abort(ErrTooMuch)
 	}
 }

@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	small = Limits{NodeBytes: 64, RootLeafBytes: 128, InlineBytes: 24, Reads: 1 << 20, VisitedBytes: 1 << 30}
-	usual = Limits{NodeBytes: 1024, RootLeafBytes: 4096, InlineBytes: 256, Reads: 1 << 20, VisitedBytes: 1 << 30}
+	small = Limits{NodeBytes: 64, RootLeafBytes: 128, InlineBytes: 24, Reads: 1 << 20, Work: 1 << 30}
+	usual = Limits{NodeBytes: 1024, RootLeafBytes: 4096, InlineBytes: 256, Reads: 1 << 20, Work: 1 << 30}
 )
 
 type failer interface {
@@ -323,7 +323,7 @@ func TestALimitOrAFailedReadEndsTheOperation(t *testing.T) {
 		want    error
 	}{
 		"reads":   {func(d *disk) { d.limits.Reads = 50 }, ErrTooMuch},
-		"bytes":   {func(d *disk) { d.limits.VisitedBytes = 50_000 }, ErrTooMuch},
+		"bytes":   {func(d *disk) { d.limits.Work = 50_000 }, ErrTooMuch},
 		"missing": {func(d *disk) { delete(d.nodes, 20) }, errMissing},
 		"cut off": {func(d *disk) { d.nodes[20] = d.nodes[20][:30] }, ErrCorrupt},
 		"count":   {func(d *disk) { d.nodes[20] = appendNode(nil, &node{entries: []entry{{}}}) }, ErrCorrupt},

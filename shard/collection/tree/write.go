@@ -4,21 +4,17 @@ import "slices"
 
 // Put sets the value of a key, and reports whether it had one.
 func (t *Tree) Put(key, value []byte) (replaced bool) {
-	inserted := t.write(t.root, place{byKey: true, key: key}, value)
-	t.balanceRoot()
-	return !inserted
+	return !t.store(place{byKey: true, key: key}, value)
 }
 
 // InsertAt inserts a value without a key at a rank, which must be at most Len.
 func (t *Tree) InsertAt(rank uint64, value []byte) {
-	t.write(t.root, place{rank: rank, insert: true}, value)
-	t.balanceRoot()
+	t.store(place{rank: rank, insert: true}, value)
 }
 
 // SetAt replaces the value of the entry with a rank, which must be below Len.
 func (t *Tree) SetAt(rank uint64, value []byte) {
-	t.write(t.root, place{rank: rank}, value)
-	t.balanceRoot()
+	t.store(place{rank: rank}, value)
 }
 
 // place says where a value is written.
@@ -27,6 +23,13 @@ type place struct {
 	key    []byte
 	rank   uint64
 	insert bool // at the rank, instead of replacing a value
+}
+
+func (t *Tree) store(at place, value []byte) (inserted bool) {
+	t.charge(changeWork + len(at.key))
+	inserted = t.write(t.root, at, value)
+	t.balanceRoot()
+	return inserted
 }
 
 // write stores a value in or below a node, and reports whether that has added an entry. It may leave
@@ -101,6 +104,7 @@ func (t *Tree) Remove(from, to uint64) {
 	if from >= to {
 		return
 	}
+	t.charge(changeWork)
 	t.remove(t.root, from, to)
 	t.balanceRoot()
 }
