@@ -79,7 +79,7 @@ func newTable() table {
 		keyspaceCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 		conditionalCommands(), evalCommands(), channelCommands(),
 		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), streamCommands(), sortCommands(), hyperLogLogCommands(),
-		{scriptCommand(), functionCommand(), slowLogCommand()},
+		{scriptCommand(), functionCommand(), slowLogCommand(), memoryCommand()},
 	} {
 		for i := range group {
 			group[i].classify()

@@ -100,6 +100,7 @@ func newTable() (t [256]spec) {
 		}
 	}
 	add(String, dumpOps)
+	add(String, usageOps)
 	for typ := Hash; typ.IsCollection(); typ++ {
 		add(typ, layouts[typ].ops)
 	}
