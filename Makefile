@@ -167,7 +167,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit grow two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit grow queue-faults two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) ./...
@@ -208,6 +208,10 @@ grow: build ## Split one shard of GROW_KEYS (10 million) keys into 16 under load
 	@mkdir -p bench
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_GROW_KEYS=$(GROW_KEYS) E2E_GROW_FLAGS='--html=$(CURDIR)/bench/grow.html $(BENCH_FLAGS)' \
 		$(GO) test -count=1 -v -timeout 0 -run 'OneShardGrows|SplitsPauseWrites' ./tools/e2e
+
+queue-faults: JOBS ?= 20000
+queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed and a shard splits; none may be lost.
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
 
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
 	set -e; for commit in $(BEFORE); do \

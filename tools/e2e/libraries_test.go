@@ -64,16 +64,23 @@ func installLibraries(t *testing.T, dir, manager string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), manager, args...)
 	cmd.Dir = dir
-	out, err := cmd.CombinedOutput()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		checkInstalled(t, fmt.Errorf("%s %q: %w\n%s", manager, args, err, out))
+	}
+}
+
+// checkInstalled ends the test after an error of a package manager: as skipped if the registry is unreachable.
+func checkInstalled(t *testing.T, err error) {
+	t.Helper()
 	if err == nil {
 		return
 	}
 	for _, offline := range []string{"ENOTFOUND", "EAI_AGAIN", "ECONNREFUSED", "ENETUNREACH", "ETIMEDOUT", "dial tcp", "GOPROXY=off"} {
-		if strings.Contains(string(out), offline) {
-			t.Skipf("the registry is unreachable:\n%s", out)
+		if strings.Contains(err.Error(), offline) {
+			t.Skipf("the registry is unreachable: %v", err)
 		}
 	}
-	t.Fatalf("%s %q: %v\n%s", manager, args, err, out)
+	t.Fatal(err)
 }
 
 // startSecondRedisRouter returns once messages pass between the routers in both directions.

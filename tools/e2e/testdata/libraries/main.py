@@ -53,6 +53,9 @@ def limiter():
     windows = [limits.strategies.FixedWindowRateLimiter(storage) for storage in storages]
     allowed = concurrently(30, lambda i: windows[i].hit(limits.parse("10/hour"), "user"))
     assert sum(allowed) == 10, "safety violation: the limit did not hold"
+    moving = [limits.strategies.MovingWindowRateLimiter(storage) for storage in storages]
+    allowed = concurrently(30, lambda i: moving[i].hit(limits.parse("10/hour"), "other"))
+    assert sum(allowed) == 10, "safety violation: the moving window did not hold"
 
 
 def sessions():
