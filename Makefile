@@ -14,8 +14,9 @@ LDFLAGS := -X github.com/miruvor/miruvor/internal/version.release=$(VERSION) \
 MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go))
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
-# Packages tested with the race detector: everything that runs goroutines.
-RACE := ./internal/... ./shard/... $(patsubst %,./%/...,$(wildcard kvnode router pd tools))
+# Packages tested with the race detector: all but some slow ones that run no goroutines.
+NO_RACE := /internal/archtest|/internal/hyperloglog|/shard/collection|/tools/simulator/sim
+RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.
