@@ -37,7 +37,7 @@ type fetched struct {
 func (tx *Tx) prefetch(jobs []*Job) {
 	var f fetch
 	for _, j := range jobs {
-		if len(f.unsent) >= smallTx.keys {
+		if len(f.unsent) >= sharedTx.keys {
 			break
 		}
 		if !j.Overwrites {

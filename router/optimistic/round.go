@@ -185,10 +185,7 @@ func (r *round) runJobs(tx *Tx) error {
 			began = began.Add(time.Since(paused))
 		}
 		waits = tx.waits
-		tx.limit = smallTx
-		if len(r.jobs) == 0 && !tx.confined {
-			tx.limit = largeTx
-		}
+		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
 		if err == nil {
 			r.jobs = append(r.jobs, j)

@@ -41,7 +41,7 @@ func (tx *Tx) scoutAhead(jobs []*Job) {
 	}
 	s.passes++
 	s.active, s.missed = true, nil
-	tx.limit = smallTx
+	tx.limit = sharedTx
 	tx.clearUndo()
 	tx.tryJobs(jobs)
 	tx.rollBack()

@@ -30,10 +30,11 @@ type limit struct {
 }
 
 var (
-	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key. A round
-	// takes no further jobs beyond it.
+	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key.
 	smallTx = newLimit(500)
-	largeTx = newLimit(MaxKeys)
+	// A round takes no further jobs beyond sharedTx. That is room for a few hundred scripts of a job queue.
+	sharedTx = newLimit(2000)
+	largeTx  = newLimit(MaxKeys)
 
 	errLocated  = errors.New("the job has shown its first key")
 	errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
@@ -42,6 +43,17 @@ var (
 func newLimit(keys int) *limit {
 	return &limit{keys, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
 		"the transaction uses more than %d keys or writes more than %d bytes, or changes collections too often; nothing was written: split it", keys, maxCommitBytes)}
+}
+
+// limitAfter returns the limit for the job that follows so many others in a round.
+func (tx *Tx) limitAfter(jobs int) *limit {
+	switch {
+	case tx.confined:
+		return smallTx
+	case jobs > 0:
+		return sharedTx
+	}
+	return largeTx
 }
 
 func (l *limit) allows(keys int, s size) bool {

@@ -68,6 +68,7 @@ type conn struct {
 	readAhead    readAhead
 	writer       writer
 	batch        *batch
+	gather       gather
 	planner      planner
 	quit         bool // close after the pending replies
 	tx           transaction
@@ -161,6 +162,7 @@ func (c *conn) runOnce() bool {
 	if protocolErr != nil || c.quit || c.err != nil || c.server.stopping.Load() {
 		return false
 	}
+	c.gather.wait()
 	c.awaitRoom()
 	return c.read()
 }
@@ -343,7 +345,7 @@ func (c *conn) add(requests []keyRequest, r reply, held int) {
 func (c *conn) executeBatch() {
 	if !c.batch.empty() {
 		c.yieldToScripts()
-		c.batch.execute(&c.writer)
+		c.gather.execute(c.batch, &c.writer)
 	}
 }
 

@@ -30,6 +30,7 @@
 //	how a reply is encoded                      conn_writer.go
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
+//	the pause after a batch of scripts          conn_gather.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
 //	which commands block, and on what           conn_block_rows.go
