@@ -12,11 +12,11 @@ import (
 // behaviour of an op, and that needs a new feature level.
 func TestOpsReplyAndStoreAsAtLevel7(t *testing.T) {
 	for typ, want := range map[Type]string{
-		Hash:      "88d940ad26a09e2d",
-		Set:       "e809167a8739b078",
-		SortedSet: "1f649e7f9fa3b370",
-		List:      "d93138e54b65d64a",
-		Stream:    "46cc16e8720fddb9",
+		Hash:      "5e5d03f74a757bdd",
+		Set:       "8bd0a63a78890ace",
+		SortedSet: "0977d34e89fde733",
+		List:      "3c8c99cf03c7efff",
+		Stream:    "cd79ab5919971d9f",
 	} {
 		if got := digestOfOps(t, typ); got != want {
 			t.Errorf("%s: the digest is %s, want %s", typ, got, want)
@@ -25,7 +25,7 @@ func TestOpsReplyAndStoreAsAtLevel7(t *testing.T) {
 }
 
 // lastCodeOfLevel7 keeps later ops out of the digests.
-var lastCodeOfLevel7 = map[Type]Code{Hash: 28, Set: 59, SortedSet: 134, List: 92, Stream: 187}
+var lastCodeOfLevel7 = map[Type]Code{String: 3, Hash: 28, Set: 59, SortedSet: 134, List: 92, Stream: 187}
 
 // digestOfOps runs a fixed sequence of ops on a collection of several hundred elements.
 func digestOfOps(t *testing.T, typ Type) string {
@@ -34,7 +34,7 @@ func digestOfOps(t *testing.T, typ Type) string {
 	digest, random := sha256.New(), rand.NewPCG(7, uint64(typ))
 	below := func(n int) int { return int(random.Uint64() % uint64(n)) }
 	for _, code := range codesOf(typ) {
-		if code == Load || code > lastCodeOfLevel7[typ] {
+		if code == Load || code > lastCodeOfLevel7[code.Type()] {
 			continue
 		}
 		k.run(LoadOp(AppendPiece(nil, goldenPiece(typ))))

@@ -172,7 +172,9 @@ func zsetScan(c *call, op *Op) error {
 	next := uint64(0)
 	if z.len() <= oneStepElements && op.Int(0) == 0 {
 		keys = z.scoreKeys(z.len(), c.tree.Len())
-	} else {
+	}
+	if keys == nil || bytesOf(keys) > maxStepBytes {
+		keys = nil
 		next = c.scanNames(byName, z.len(), uint64(op.Int(0)), uint64(op.Int(1)), func(e tree.Entry) {
 			keys = append(keys, scoreKey(sortable(decodeScore(e.Value())), nameOf(byName, e.Key)))
 		})
@@ -189,6 +191,13 @@ func zsetScan(c *call, op *Op) error {
 	c.reply.End()
 	c.reply.End()
 	return nil
+}
+
+func bytesOf(keys [][]byte) (sum int) {
+	for _, key := range keys {
+		sum += len(key)
+	}
+	return sum
 }
 
 // setScore is the score of every member of a set that is the input of a sorted set.

@@ -289,3 +289,23 @@ func TestALoadRefusesMalformedElements(t *testing.T) {
 		}
 	}
 }
+
+func TestAScanOfFewLongMembersTakesSeveralSteps(t *testing.T) {
+	k := newModelKey(t)
+	k.limits, k.unchecked = &treeLimits, true
+	for i := range oneStepElements {
+		k.run(Op{Code: ZAdd, Ints: []int64{0}, Args: [][]byte{fmt.Appendf(nil, "%0*d", MaxName, i)}})
+	}
+	members := 0
+	for cursor, done := int64(0), false; !done; done = cursor == 0 {
+		reply := k.run(Op{Code: ZScan, Ints: []int64{cursor, 10}})
+		if reply.Kind != KindArray {
+			t.Fatalf("the step at %d replies %s", cursor, reply.Bytes)
+		}
+		cursor = reply.Items[0].Int
+		members += reply.Items[1].Len / 2
+	}
+	if members != oneStepElements {
+		t.Fatalf("the scan returns %d members", members)
+	}
+}
