@@ -55,7 +55,7 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/cut", "router/parts", "router/routes", "router/transact"},
-		only:     []string{"router"},
+		only:     []string{"router", "tools/miructl/clustertest"}, // the last runs one for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

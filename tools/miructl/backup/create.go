@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -21,6 +20,7 @@ import (
 // Source is what Create asks of a client.
 type Source interface {
 	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
 }
 
 // Options bound a backup.
@@ -37,6 +37,8 @@ type Options struct {
 	// Attachments are stored beside the keys. Create adds that of its cut to this map.
 	Attachments Attachments
 	Cut         CutOptions
+	// Warn is told of each key that is left out.
+	Warn func(message string)
 }
 
 func (o Options) withDefaults(to Location) Options {
@@ -49,6 +51,9 @@ func (o Options) withDefaults(to Location) Options {
 	if o.Attachments == nil {
 		o.Attachments = Attachments{}
 	}
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
 	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, 30*time.Second)
 	return o
 }
@@ -58,12 +63,13 @@ func (o Options) withDefaults(to Location) Options {
 //
 // With a cut, the backup holds the keys of one moment, and starts over if the cut is lost. Without
 // one, each page of the scan is read at a different time: every record was current at some time
-// between Started and Ended, and a key that existed throughout appears exactly once.
+// between Started and Ended, and a key that existed throughout appears exactly once. A collection is
+// always of one moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	o = o.withDefaults(to)
 	for restarts := 0; ; restarts++ {
 		c := &creation{to: to, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
-			Format: Format, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
+			Format: formatOfStrings, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
 		}}
 		err := c.run(ctx, from)
 		if err == nil {
@@ -92,6 +98,7 @@ type creation struct {
 	done        *bulk.Progress
 	manifest    Manifest
 	part        *part // nil between parts
+	order       sequence
 	// written lists the files that may exist, in the order of their creation.
 	written []string
 }
@@ -103,6 +110,9 @@ func (c *creation) run(ctx context.Context, from Source) error {
 	began := time.Now()
 	c.manifest.Started = began.UTC()
 	if err := c.scanCut(ctx, from); err != nil {
+		return err
+	}
+	if err := c.order.end(); err != nil {
 		return err
 	}
 	if err := c.closePart(ctx); err != nil {
@@ -117,13 +127,14 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
 	since := time.Now()
+	r.WithTypes = true
 	for {
-		before := c.done.Records.Load()
+		before := c.done.Bytes.Load()
 		err := c.stretch(ctx, from, &r)
 		if err == nil || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		if c.done.Records.Load() > before {
+		if c.done.Bytes.Load() > before {
 			since = time.Now()
 			pauses.Reset()
 		}
@@ -148,23 +159,41 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 }
 
 func (c *creation) stretch(ctx context.Context, from Source, r *client.Range) error {
+	var w window
 	for record, err := range from.Scan(ctx, *r) {
 		if err != nil {
+			return cmp.Or(c.writeWindow(ctx, from, &w, r), err)
+		}
+		if !w.add(record) {
+			continue
+		}
+		if err := c.writeWindow(ctx, from, &w, r); err != nil {
 			return err
 		}
-		if err := c.take(ctx, record); err != nil {
-			return err
-		}
-		r.Start = append(bytes.Clone(record.Key), 0)
 	}
-	return nil
+	return c.writeWindow(ctx, from, &w, r)
 }
 
-func (c *creation) take(ctx context.Context, record client.Record) error {
+func recordOfString(record client.Record) *kvpb.Record {
 	r := &kvpb.Record{Key: record.Key, Value: record.Value, Version: record.Version}
 	if !record.Expiry.IsZero() {
 		r.ExpiryMs = uint64(record.Expiry.UnixMilli())
-		c.manifest.Expiring++
+	}
+	return r
+}
+
+// take writes a string, or a piece of a collection.
+func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
+	if err := c.order.accept(r); err != nil {
+		return err
+	}
+	keys := keysIn(r)
+	if r.ExpiryMs != 0 {
+		c.manifest.Expiring += keys
+	}
+	if isPiece(r) {
+		c.manifest.Format = formatWithCollections
+		c.manifest.Collections += keys
 	}
 	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
 		return err
@@ -183,7 +212,7 @@ func (c *creation) take(ctx context.Context, record client.Record) error {
 	if err := c.part.add(r); err != nil {
 		return err
 	}
-	c.done.Records.Add(1)
+	c.done.Records.Add(keys)
 	c.done.Bytes.Add(sizeOf(r))
 	if c.part.about.Stored < c.options.PartBytes {
 		return nil

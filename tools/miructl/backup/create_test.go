@@ -18,6 +18,8 @@ import (
 
 // source is a sorted list whose scans break after so many records; 0: never.
 type source struct {
+	bulk.Collections // nil: it has only strings
+
 	records []client.Record
 	breaks  int
 	failure error

@@ -15,6 +15,8 @@ import (
 
 // cutSource has 100 more records in each cut, and 1,000 without one. The scans of its first cuts fail.
 type cutSource struct {
+	bulk.Collections // nil: it has only strings
+
 	refusal        error
 	lose           int
 	loss           error

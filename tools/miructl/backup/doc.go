@@ -13,7 +13,8 @@
 // A part is the magic number and blocks. A block is its packed and its raw
 // length and a CRC-32C over both and the packed bytes (u32 each, big endian),
 // and then the packed bytes: DEFLATE of records, each a kvpb.Record behind its
-// length as a varint. Keys ascend strictly over all parts of a backup.
+// length as a varint. Keys ascend over all parts of a backup. Only the pieces of a collection
+// share a key (collection_format.go).
 //
 // It reaches the cluster only through the Go client and the interfaces that it declares, and
 // treats files as untrusted input.
@@ -21,6 +22,7 @@
 //	to change                                  edit
 //	the defaults of a backup; the rate limit   create.go; ratelimit.go
 //	when it starts over or does without a cut  cut.go
+//	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore.go
 //	its retries, and keys that exist already   write.go

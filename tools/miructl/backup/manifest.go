@@ -13,9 +13,12 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 )
 
-// Format is the version of manifest and parts that this package writes. It
-// reads no other.
-const Format = 1
+// The versions of manifest and parts. A backup has the lowest that fits, so that older releases
+// restore it if they can (B7).
+const (
+	formatOfStrings       = 1
+	formatWithCollections = 2
+)
 
 const (
 	manifestName = "manifest.json"
@@ -31,7 +34,7 @@ var (
 )
 
 // Manifest describes a backup. Releases refuse a field that they do not know, so anything new is
-// an attachment.
+// an attachment or needs a new format.
 type Manifest struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
@@ -42,6 +45,8 @@ type Manifest struct {
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended"`
 	Keys    int64     `json:"keys"`
+	// Collections is how many of the keys are no strings.
+	Collections int64 `json:"collections,omitempty"`
 	// Expiring is how many of the keys have an expiry.
 	Expiring int64  `json:"expiring"`
 	Bytes    int64  `json:"bytes"`  // of keys and values
@@ -51,7 +56,7 @@ type Manifest struct {
 	sum string // the SHA-256 of the manifest's file
 }
 
-// File is one part.
+// File is one part. It counts the keys that begin in it.
 type File struct {
 	Name   string `json:"name"`
 	Keys   int64  `json:"keys"`
@@ -90,8 +95,9 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if err := json.Unmarshal(text, &of); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if of.Format != Format {
-		return m, fmt.Errorf("the backup has format %d, this miructl knows %d: use the release that wrote it, or a newer one", of.Format, Format)
+	if of.Format != formatOfStrings && of.Format != formatWithCollections {
+		return m, fmt.Errorf("the backup has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
+			of.Format, formatWithCollections)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -104,9 +110,12 @@ func parseManifest(text []byte) (m Manifest, err error) {
 // check compares the sums, so that a lost line of the list is noticed, and
 // keeps names from leading out of the directory.
 func (m Manifest) check() error {
+	if m.Collections < 0 || m.Collections > m.Keys || (m.Collections > 0) != (m.Format == formatWithCollections) {
+		return fmt.Errorf("%w: the manifest of format %d claims %s", ErrDamaged, m.Format, plural.Of(m.Collections, "collection"))
+	}
 	var keys, size, stored int64
 	for i, f := range m.Files {
-		if sum, err := hex.DecodeString(f.SHA256); f.Name != partName(i) || err != nil || len(sum) != 32 || f.Keys <= 0 || f.Bytes < f.Keys || f.Stored <= 0 {
+		if sum, err := hex.DecodeString(f.SHA256); f.Name != partName(i) || err != nil || len(sum) != 32 || f.Keys < 0 || f.Bytes < max(1, f.Keys) || f.Stored <= 0 {
 			return fmt.Errorf("%w: file %d of the manifest is %+v", ErrDamaged, i+1, f)
 		}
 		keys, size, stored = keys+f.Keys, size+f.Bytes, stored+f.Stored

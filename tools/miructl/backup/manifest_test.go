@@ -22,6 +22,7 @@ func TestAnInconsistentManifestIsDamaged(t *testing.T) {
 		"a file less":          func(m *Manifest) { m.Files = m.Files[1:] },
 		"a name that leads up": func(m *Manifest) { m.Files[0].Name = "../part-000001" },
 		"half a sum":           func(m *Manifest) { m.Files[0].SHA256 = m.Files[0].SHA256[:32] },
+		"a collection":         func(m *Manifest) { m.Collections = 1 },
 		"more expiring":        func(m *Manifest) { m.Expiring = m.Keys + 1 },
 	} {
 		bad := m
@@ -51,8 +52,8 @@ func TestABackupSurvivesAClockStep(t *testing.T) {
 }
 
 func TestANewerFormatIsRefused(t *testing.T) {
-	_, err := parseManifest([]byte(`{"format": 2, "novelty": true}`))
-	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 2") {
+	_, err := parseManifest([]byte(`{"format": 3, "novelty": true}`))
+	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 3") {
 		t.Error(err)
 	}
 }
@@ -149,7 +150,8 @@ func FuzzReader(f *testing.F) {
 			if err != nil {
 				return
 			}
-			if bytes.Compare(record.Key, last) <= 0 || len(record.Key) > command.MaxKey || len(record.Value) > command.MaxValue {
+			order := bytes.Compare(record.Key, last)
+			if order < 0 || len(record.Key) > command.MaxKey || !isPiece(record) && (order == 0 || len(record.Value) > command.MaxValue) {
 				t.Fatalf("key %q of %d bytes behind %q", record.Key, len(record.Value), last)
 			}
 			last = record.Key

@@ -70,7 +70,7 @@ func (p *part) add(r *kvpb.Record) error {
 		return err
 	}
 	p.raw = append(p.raw, body...)
-	p.about.Keys++
+	p.about.Keys += keysIn(r)
 	p.about.Bytes += sizeOf(r)
 	if len(p.raw) < blockBytes {
 		return nil
@@ -216,11 +216,16 @@ func (r *Reader) record() (*kvpb.Record, error) {
 	if err := record.UnmarshalVT(r.raw.Next(int(size))); err != nil {
 		return nil, err
 	}
+	order := bytes.Compare(record.Key, r.last)
 	switch n := len(record.Key); {
-	case n == 0 || n > command.MaxKey || len(record.Value) > command.MaxValue:
+	case n == 0 || n > command.MaxKey || len(record.Value) > command.MaxValue && !isPiece(record):
 		return nil, fmt.Errorf("a record has a key of %d and a value of %d bytes", n, len(record.Value))
-	case bytes.Compare(record.Key, r.last) <= 0:
+	case order < 0 || order == 0 && !isPiece(record):
 		return nil, fmt.Errorf("key %q does not sort after %q", record.Key, r.last)
+	case isPiece(record):
+		if err := checkPiece(record); err != nil {
+			return nil, err
+		}
 	}
 	r.last = record.Key
 	return record, nil

@@ -86,7 +86,7 @@ type Restored struct {
 	Existing int64 `json:"existing"`
 	// Expired is how many had gone by now, by the clock of this machine.
 	Expired int64 `json:"expired"`
-	// Unknown is how many may or may not be written. It is 0 unless Restore fails.
+	// Unknown is how many may or may not be written, or are half loaded. It is 0 unless Restore fails.
 	Unknown int64 `json:"-"`
 }
 
@@ -95,17 +95,21 @@ type Restored struct {
 // resume.
 func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
-	if err := m.Verify(ctx, from, done); err != nil {
+	var probes bulk.Probes
+	if err := m.verify(ctx, from, done, &probes); err != nil {
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
+	if err := probes.Check(ctx, to, r.retries(), done); err != nil {
+		return Restored{}, err
+	}
 	if !o.Merge {
 		if err := r.mustBeEmpty(ctx); err != nil {
 			return Restored{}, err
 		}
 	}
 	if o.surveys() {
-		if err := r.batches(ctx, from, m, r.survey); err != nil {
+		if err := r.batches(ctx, from, m, r.survey, r.surveyLarge); err != nil {
 			return Restored{}, err
 		}
 		found := r.counted()
@@ -123,7 +127,8 @@ func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreO
 	if err := o.Checked(ctx); err != nil {
 		return Restored{}, err
 	}
-	err := r.batches(ctx, from, m, r.write)
+	err := r.batches(ctx, from, m, r.writeBatch, r.writeLarge)
+	r.countUnfinished(r.large)
 	return r.counted(), err
 }
 
@@ -132,6 +137,8 @@ type restoration struct {
 	to      Sink
 	options RestoreOptions
 	done    *bulk.Progress
+	// large is the latest collection of several pieces. The reader of the backup owns it.
+	large *bulk.CollectionLoad
 
 	written, existing, expired, unknown atomic.Int64
 	conflict                            atomic.Pointer[[]byte] // a key that the cluster holds
@@ -168,9 +175,11 @@ const (
 	batchesInflight = 8
 )
 
-// batches hands all records to do, many at a time. What expired is left out,
-// and counted.
-func (r *restoration) batches(ctx context.Context, from Location, m Manifest, do func(context.Context, []*kvpb.Record) error) error {
+// batches hands records to do, many at a time. What expired is left out, and counted. The records of
+// a collection with several pieces go to doLarge instead, one by one.
+func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
+	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
+) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
 	var batch []*kvpb.Record
@@ -181,36 +190,41 @@ func (r *restoration) batches(ctx context.Context, from Location, m Manifest, do
 		}
 		batch, size = nil, 0
 	}
-	var unreadable error
+	var stopped error
 	for record, err := range m.records(ctx, from) {
-		if err != nil {
-			unreadable = err
+		if stopped = err; stopped != nil {
 			break
 		}
-		n := sizeOf(record)
-		if record.ExpiryMs != 0 && !expiryOf(record).After(time.Now()) {
-			r.expired.Add(1)
-			r.progress(n)
+		if p := pieceOf(record); p.Offset > 0 || !p.Last {
+			if stopped = doLarge(ctx, record); stopped != nil {
+				break
+			}
 			continue
 		}
+		if hasExpired(record) {
+			r.expired.Add(1)
+			r.progress(record)
+			continue
+		}
+		n := sizeOf(record)
 		if len(batch) == batchRecords || size+n > batchBytes {
 			leave()
 		}
 		batch, size = append(batch, record), size+n
 	}
-	if unreadable == nil {
+	if stopped == nil {
 		leave()
 	}
 	// Prefer the batch's error to the cancellation that it caused.
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return unreadable
+	return stopped
 }
 
-func (r *restoration) progress(n int64) {
-	r.done.Records.Add(1)
-	r.done.Bytes.Add(n)
+func (r *restoration) progress(record *kvpb.Record) {
+	r.done.Records.Add(keysIn(record))
+	r.done.Bytes.Add(sizeOf(record))
 }
 
 // survey counts which keys the cluster holds.
@@ -220,14 +234,18 @@ func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
 		return err
 	}
 	for i, a := range answers {
-		if a.Found {
+		held, err := r.holds(ctx, a, batch[i])
+		if err != nil {
+			return err
+		}
+		if held {
 			r.existing.Add(1)
 			r.conflict.CompareAndSwap(nil, &batch[i].Key)
 		}
-		if !a.Found || r.options.Existing == Overwrite {
+		if !held || r.options.Existing == Overwrite {
 			r.written.Add(1)
 		}
-		r.progress(sizeOf(batch[i]))
+		r.progress(batch[i])
 	}
 	return nil
 }

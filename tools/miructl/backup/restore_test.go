@@ -18,6 +18,8 @@ import (
 
 // sink is a cluster: a map.
 type sink struct {
+	bulk.Collections // nil: it has only strings
+
 	mu   sync.Mutex
 	held map[string]client.Record
 	// fates are those of the next calls of Put; without one it is done and said.

@@ -6,12 +6,13 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // Sink is what Restore asks of a cluster.
 type Sink interface {
 	Source
-	BatchGet(ctx context.Context, keys [][]byte, options ...client.ReadOption) []client.Answer
+	bulk.Collections
 	// Put writes records, each only if its key is absent or in any case. It gives
 	// one outcome for each, or one error for all.
 	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
@@ -36,5 +37,7 @@ func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool)
 	}
 	return c.BatchWrite(ctx, ops...)
 }
+
+func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(time.Now()) }
 
 func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }

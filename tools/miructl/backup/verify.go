@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -41,22 +40,36 @@ func damage(at Location, name, how string) error {
 
 // Verify reads everything and compares it with the manifest.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
+	return m.verify(ctx, at, done, new(bulk.Probes))
+}
+
+func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, probes *bulk.Probes) error {
 	if _, err := m.Check(ctx, at); err != nil {
 		return err
 	}
-	var expiring int64
+	var expiring, collections int64
 	for r, err := range m.records(ctx, at) {
 		if err != nil {
 			return err
 		}
+		done.Bytes.Add(sizeOf(r))
+		if keysIn(r) == 0 {
+			continue
+		}
+		done.Records.Add(1)
 		if r.ExpiryMs != 0 {
 			expiring++
 		}
-		done.Records.Add(1)
-		done.Bytes.Add(sizeOf(r))
+		if isPiece(r) {
+			collections++
+			probes.Note(r.Key)
+		}
 	}
 	if expiring != m.Expiring {
 		return fmt.Errorf("%w: %s an expiry, the manifest says %d", ErrDamaged, plural.Choose(expiring, "key has", "keys have"), m.Expiring)
+	}
+	if collections != m.Collections {
+		return fmt.Errorf("%w: it has %s, the manifest says %d", ErrDamaged, plural.Of(collections, "collection"), m.Collections)
 	}
 	return nil
 }
@@ -65,17 +78,16 @@ func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) 
 // against the manifest only after its records were yielded.
 func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
-		var last []byte
+		var order sequence
 		for _, about := range m.Files {
 			stopped := false
 			err := about.read(ctx, at, func(r *kvpb.Record) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				if bytes.Compare(r.Key, last) <= 0 {
-					return fmt.Errorf("%w: key %q does not sort after %q of the previous part", ErrDamaged, r.Key, last)
+				if err := order.accept(r); err != nil {
+					return err
 				}
-				last = r.Key
 				if !yield(r, nil) {
 					stopped = true
 					return errStopped
@@ -89,6 +101,9 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 				yield(nil, fmt.Errorf("%s: %w", pathOf(at, about.Name), err))
 				return
 			}
+		}
+		if err := order.end(); err != nil {
+			yield(nil, err)
 		}
 	}
 }
@@ -118,7 +133,7 @@ func (f File) read(ctx context.Context, at Location, take func(*kvpb.Record) err
 		if err != nil {
 			return err
 		}
-		keys, size = keys+1, size+sizeOf(r)
+		keys, size = keys+keysIn(r), size+sizeOf(r)
 		if err := take(r); err != nil {
 			return err
 		}

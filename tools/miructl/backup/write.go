@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
-
-	"github.com/cenkalti/backoff/v5"
 
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -71,7 +68,7 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 		} else {
 			r.existing.Add(1)
 		}
-		r.progress(sizeOf(p.Record))
+		r.progress(p.Record)
 	}
 	return left, first
 }
@@ -88,7 +85,7 @@ func worse(a, b error) error {
 // client's session only covers one call, and each attempt here is a new call.
 func (r *restoration) resolveExisting(ctx context.Context, p pending) (ours bool, err error) {
 	if p.open {
-		answers, err := r.look(ctx, []*kvpb.Record{p.Record})
+		answers, err := r.look(ctx, []*kvpb.Record{p.Record}, client.WithTypes())
 		if err != nil {
 			return false, err
 		}
@@ -107,24 +104,13 @@ func same(a client.Answer, r *kvpb.Record) bool {
 	if !a.Record.Expiry.IsZero() {
 		expiry = uint64(a.Record.Expiry.UnixMilli())
 	}
-	return a.Found && bytes.Equal(a.Record.Value, r.Value) && expiry == r.ExpiryMs
+	return a.Found && a.Record.Type == client.TypeString && bytes.Equal(a.Record.Value, r.Value) && expiry == r.ExpiryMs
 }
 
 // retry calls do until it succeeds, fails permanently or has failed for too long.
 func (r *restoration) retry(ctx context.Context, do func(context.Context) error) error {
-	pauses := backoff.NewExponentialBackOff()
-	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
-	first := true
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
-		if !first {
-			r.done.Retries.Add(1)
-		}
-		first = false
-		err := do(ctx)
-		if err != nil && !bulk.Retryable(err) {
-			return struct{}{}, backoff.Permanent(err)
-		}
-		return struct{}{}, err
-	}, backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(r.options.Patience))
+	_, err := bulk.Retry(ctx, r.retries(), r.done, func() (struct{}, error) { return struct{}{}, do(ctx) })
 	return err
 }
+
+func (r *restoration) retries() bulk.Options { return bulk.Options{Patience: r.options.Patience} }

@@ -20,7 +20,8 @@ type Reader interface {
 	BatchGet(ctx context.Context, keys [][]byte, options ...client.ReadOption) []client.Answer
 }
 
-// Difference is a key that does not hold what the file says.
+// Difference is a key that does not hold what the file says. For a collection, Want and Has
+// are a description, such as "a hash".
 type Difference struct {
 	Line      int
 	Key, Want []byte
@@ -31,12 +32,12 @@ type Difference struct {
 	HasExpiry  time.Time
 }
 
-// maxDifferences bounds what a run remembers. A file that differs more than
+// MaxDifferences bounds what a run remembers. A file that differs more than
 // that is not the file that was loaded.
-const maxDifferences = 100_000
+const MaxDifferences = 100_000
 
 // ErrTooManyDifferences ends a comparison early.
-var ErrTooManyDifferences = fmt.Errorf("more than %d keys differ: is it the right file, and the right cluster?", maxDifferences)
+var ErrTooManyDifferences = fmt.Errorf("more than %d keys differ: is it the right file, and the right cluster?", MaxDifferences)
 
 // Limits of a batch of reads.
 const (
@@ -146,7 +147,7 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 		keys[i] = b.records[at].Key
 	}
 	var still []int
-	for i, answer := range from.BatchGet(ctx, keys) {
+	for i, answer := range from.BatchGet(ctx, keys, client.WithTypes()) {
 		b.answers[open[i]] = answer
 		if answer.Err != nil {
 			still = append(still, open[i])
@@ -186,7 +187,7 @@ func collect(ctx context.Context, batches <-chan *batch, done *Progress) (*diffe
 			d.compare(r, b.answers[i])
 			done.Records.Add(1)
 		}
-		if d.count > maxDifferences {
+		if d.count > MaxDifferences {
 			return nil, ErrTooManyDifferences
 		}
 		done.Bytes.Store(b.end)
@@ -200,7 +201,11 @@ func (d *differences) compare(r numbered, has client.Answer) {
 		delete(d.byKey, string(r.Key))
 		d.count--
 	}
-	if has.Found && bytes.Equal(has.Record.Value, r.Value) && r.Expiry.Matches(has.Record.Expiry) {
+	isString := has.Record.Type == client.TypeString
+	if !isString {
+		has.Record.Value = fmt.Appendf(nil, "a %v", has.Record.Type)
+	}
+	if has.Found && isString && bytes.Equal(has.Record.Value, r.Value) && r.Expiry.Matches(has.Record.Expiry) {
 		return
 	}
 	d.byKey[string(r.Key)] = len(d.all)

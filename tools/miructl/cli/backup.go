@@ -34,13 +34,13 @@ func newBackupCreate(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create LOCATION",
 		Short: "Write all keys and the settings to a directory or to S3",
-		Long: `Write all keys, with their values and expiries, and the cluster's settings to a
-location that holds no backup. The cluster keeps serving.
+		Long: `Write all keys, with their values or elements and expiries, and the cluster's settings
+to a location that holds no backup. The cluster keeps serving.
 
 The keys are read from a cut: the state of all shards at one moment, with each
 transaction whole or absent. Making it pauses writes for some milliseconds, and
 needs admin on all keys. Without a cut, each record was current at some time
-during the backup.
+during the backup, and a large collection that is written all the time fails it.
 
 A failed or interrupted backup removes its files. If the settings or users cannot
 be read, the backup is made without them, with a warning.` + locationHelp,
@@ -86,9 +86,10 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 		return err
 	}
 	o.Rate = flags.rate
+	o.Warn = func(message string) { warnf(cmd, "%s", message) }
 	o.Attachments = e.attachments(ctx, cmd, flags)
 	if flags.cut != "off" {
-		o.Cut = backup.CutOptions{From: kv, Required: flags.cut == "require", Warn: func(message string) { warnf(cmd, "%s", message) }}
+		o.Cut = backup.CutOptions{From: kv, Required: flags.cut == "require", Warn: o.Warn}
 	}
 	var p bulk.Progress
 	begin := time.Now()

@@ -97,7 +97,9 @@ type backupView struct {
 	Bytes    int64     `json:"bytes"`
 	Stored   int64     `json:"stored"`
 	Files    int       `json:"files"`
-	Holds    []string  `json:"holds,omitempty"` // keys, settings, users
+	// Collections is how many of the keys are no strings.
+	Collections int64    `json:"collections,omitempty"`
+	Holds       []string `json:"holds,omitempty"` // keys, settings, users
 
 	Kind string      `json:"kind,omitempty"` // cut, scan
 	Cut  *backup.Cut `json:"cut,omitempty"`
@@ -106,7 +108,7 @@ type backupView struct {
 func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachments) backupView {
 	v := backupView{
 		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
-		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files),
+		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files), Collections: m.Collections,
 		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(),
 	}
 	for _, name := range attached.Names() {

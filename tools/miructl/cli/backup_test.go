@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
-type oneKey struct{}
+type oneKey struct{ backup.Source }
 
 func (oneKey) Scan(context.Context, client.Range) iter.Seq2[client.Record, error] {
 	return func(yield func(client.Record, error) bool) {

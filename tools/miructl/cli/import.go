@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/plural"
@@ -20,7 +22,7 @@ import (
 
 const importHelp = `
 
-Stop the source's writers first. The source is only read, into a temporary file in
+Stop the source's writers first. The source is only read, into temporary files in
 $TMPDIR. Then the keys are written, and the cluster is compared with what was read.
 
 Nothing is written if something cannot be carried, unless --accept-omissions is
@@ -83,6 +85,9 @@ func (r *importRun) run(source importer.Source) error {
 			return err
 		}
 		defer snapshot.Close()
+		if err := target.Check(ctx, snapshot); err != nil {
+			return err
+		}
 		r.view = importView{Summary: snapshot.Summary, DryRun: r.dryRun}
 		refused := len(snapshot.Omitted) > 0 && !r.accept
 		if !refused && !r.dryRun {
@@ -125,7 +130,7 @@ func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot 
 		list = file
 	}
 	var seen atomic.Int64
-	finish := r.begin("reading the source", -1, &seen)
+	finish := r.begin("reading the source", -1, seen.Load)
 	snapshot, err = importer.Take(ctx, source, r.prefix, list, &seen)
 	finish()
 	if err != nil {
@@ -139,8 +144,8 @@ func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot 
 
 // copy writes and compares.
 func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, target importer.Target) error {
-	var written, compared bulk.Progress
-	finish := r.begin("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys, &written.Records)
+	var written, compared importer.Progress
+	finish := r.begin("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
 	kept, err := target.Write(ctx, snapshot, &written)
 	finish()
 	r.view.Written, r.view.Kept, r.view.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
@@ -151,7 +156,7 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 		}
 		return withUnknown(err, int64(stopped.Unknown))
 	}
-	finish = r.begin("comparing", snapshot.Keys, &compared.Records)
+	finish = r.begin("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
 	found, err := target.Compare(ctx, snapshot, &compared)
 	finish()
 	if errors.Is(err, bulk.ErrTooManyDifferences) {
@@ -166,13 +171,13 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 	return nil
 }
 
-// begin names a step, and shows its progress until finish is called.
-func (r *importRun) begin(step string, keys int64, done *atomic.Int64) (finish func()) {
+// begin names a step, and shows its progress in keys and elements until finish is called.
+func (r *importRun) begin(step string, items int64, done func() int64) (finish func()) {
 	r.cmd.PrintErrln(step)
-	if keys == 0 {
+	if items == 0 {
 		return func() {}
 	}
-	return draw(r.cmd.ErrOrStderr(), keys, done.Load, inKeys...)
+	return draw(r.cmd.ErrOrStderr(), items, done, append(slices.Clone(inKeys), progressbar.OptionSetItsString("items"))...)
 }
 
 func (r *importRun) warnIfChanged(ctx context.Context, source importer.Source) {

@@ -23,8 +23,9 @@ const sourceAddressHint = "; credentials go in --source-user and --source-passwo
 func newImportRedis(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "redis {HOST:PORT | --rdb FILE}",
-		Short: "Copy the strings of a Redis server or an RDB file",
-		Long: `Copy the strings of one database of Redis, with their expiries. Of a Redis Cluster
+		Short: "Copy the keys of a Redis server or an RDB file",
+		Long: `Copy one database of Redis: strings, hashes, sets, sorted sets, lists, and streams
+with their consumer groups, all with their expiries. Of a Redis Cluster
 only the named master is read. An RDB file is read through a private redis-server,
 which must be installed, and needs memory for all of the file's data.` + importHelp,
 		Args: cobra.MaximumNArgs(1),

@@ -58,6 +58,9 @@ func (v importView) show(out io.Writer) {
 
 func (v importView) showSource(out io.Writer) {
 	fmt.Fprintf(out, "read %s (%s), %d with an expiry", plural.Of(v.Keys, "key"), bytesText(uint64(v.Bytes)), v.Expiring)
+	if v.Collections > 0 {
+		fmt.Fprintf(out, ", %s with %s", plural.Of(v.Collections, "collection"), plural.Of(v.Elements, "element"))
+	}
 	if v.Revision > 0 {
 		fmt.Fprintf(out, ", at revision %d", v.Revision)
 	}

@@ -27,36 +27,55 @@ func newKV(e *env) *cobra.Command {
 // recordView is a record whose key and value are in the text form of kvtext:
 // JSON has no way to write bytes that are not UTF-8.
 type recordView struct {
-	Key     string `json:"key"`
-	Value   string `json:"value"`
-	Version uint64 `json:"version"`
+	Key string `json:"key"`
+	// A collection has a Type instead of a Value.
+	Value   *string `json:"value,omitempty"`
+	Type    string  `json:"type,omitempty"`
+	Version uint64  `json:"version"`
 	// VersionText is for readers whose numbers are exact only up to 2^53.
 	VersionText uint64 `json:"version_text,string"`
 	Expires     string `json:"expires,omitempty"`
 }
 
 func viewRecord(r client.Record) recordView {
-	return recordView{kvtext.Escape(r.Key), kvtext.Escape(r.Value), r.Version, r.Version, kvtext.FormatTime(r.Expiry)}
+	v := recordView{Key: kvtext.Escape(r.Key), Type: typeText(r.Type), Version: r.Version, VersionText: r.Version, Expires: kvtext.FormatTime(r.Expiry)}
+	if r.Type == client.TypeString {
+		v.Value = new(kvtext.Escape(r.Value))
+	}
+	return v
 }
 
 func newKVGet(e *env) *cobra.Command {
 	var raw bool
 	cmd := &cobra.Command{
 		Use:   "get KEY",
-		Short: "Print the value of a key",
-		Long:  "Print the value of a key, and a newline unless --raw is given. On a terminal,\ncontrol characters are escaped unless --raw is given.\nExit code 6: there is no such key.",
-		Args:  cobra.ExactArgs(1),
+		Short: "Print the value or the elements of a key",
+		Long: `Print the value of a key, and a newline unless --raw is given. On a terminal,
+control characters are escaped unless --raw is given.
+
+Of a hash, set, sorted set, list or stream, print one element per line, with tabs
+between its words, escaped as by kv scan. The type goes to standard error. With
+-o json, one object for every 2,048 elements or 1 MiB.
+
+Exit code 6: there is no such key.`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if raw && e.output != outputTable {
 				return misuse{fmt.Errorf("--raw prints the value alone: leave out -o %s", e.output)}
 			}
 			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				record, found, err := kv.Get(ctx, []byte(args[0]))
+				record, found, err := kv.Get(ctx, []byte(args[0]), client.WithTypes())
 				if err != nil {
 					return err
 				}
 				if !found {
 					return negative{fmt.Errorf("there is no key %s", kvtext.Escape([]byte(args[0])))}
+				}
+				if record.Type != client.TypeString && raw {
+					return refusal{fmt.Errorf("%s holds a %v, which has no single value: leave out --raw", kvtext.Escape([]byte(args[0])), record.Type)}
+				}
+				if record.Type != client.TypeString {
+					return e.printCollection(ctx, cmd, kv, []byte(args[0]))
 				}
 				if raw {
 					_, err := unescaped(cmd.OutOrStdout()).Write(record.Value)
@@ -122,8 +141,11 @@ func (e *env) showWrite(cmd *cobra.Command, view writeView, said string) error {
 	if view.Applied {
 		return nil
 	}
+	if p := view.Previous; p != nil && p.Value == nil {
+		return negative{fmt.Errorf("not written: the key holds a %s, version %d", p.Type, p.Version)}
+	}
 	if p := view.Previous; p != nil {
-		return negative{fmt.Errorf("not written: the key holds %q, version %d", p.Value, p.Version)}
+		return negative{fmt.Errorf("not written: the key holds %q, version %d", *p.Value, p.Version)}
 	}
 	return negative{errors.New("not written: there is no such key")}
 }

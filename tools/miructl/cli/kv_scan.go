@@ -17,7 +17,8 @@ import (
 
 func newKVScan(e *env) *cobra.Command {
 	var prefix string
-	var r client.Range
+	var stringsOnly bool
+	r := client.Range{WithTypes: true}
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
 		Use:   "scan",
@@ -27,7 +28,11 @@ form that kv load reads: tab, newline and backslash are \t, \n and \\, other
 bytes that a terminal cannot show are \xNN. With -o json, one object per line.
 
 --format csv and --format jsonl also carry expiries. CSV stops at a record that
-is not text; jsonl holds any bytes.`,
+is not text; jsonl holds any bytes.
+
+These formats hold only strings. If there are collections, the scan prints the
+strings and then fails, unless --strings-only is given. --keys-only and -o json
+list the keys of every type.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.output == outputYAML {
@@ -41,7 +46,7 @@ is not text; jsonl holds any bytes.`,
 			}
 			r.Prefix = []byte(prefix)
 			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly)
+				return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
 			})
 		},
 	}
@@ -50,13 +55,14 @@ is not text; jsonl holds any bytes.`,
 	flags.Uint64Var(&r.Limit, "limit", 0, "maximum number of records (default all)")
 	flags.BoolVar(&r.Reverse, "reverse", false, "from the last key to the first")
 	flags.BoolVar(&r.KeysOnly, "keys-only", false, "leave the values out")
+	flags.BoolVar(&stringsOnly, "strings-only", false, "leave collections out; they still count towards --limit")
 	flags.StringVar((*string)(&text.Format), "format", string(kvtext.Escaped), "escaped, csv or jsonl")
 	addCSVFlags(cmd, &text, "a comma", "yes")
 	return cmd
 }
 
 // scan prints records as they arrive. Those printed before an error are valid.
-func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly bool) (err error) {
+func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly, stringsOnly bool) (err error) {
 	out := dataOutput(cmd)
 	if _, ok := terminalOf(out); !ok { // a terminal must get whole characters
 		buffered := bufio.NewWriterSize(out, 64<<10)
@@ -74,9 +80,18 @@ func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], 
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
 	expiring := 0
+	var collections leftOut
 	for record, err := range records {
 		if err != nil {
 			return err
+		}
+		switch {
+		case record.Type == client.TypeString:
+		case stringsOnly:
+			continue
+		case e.output != outputJSON && !keysOnly:
+			collections.add(record)
+			continue
 		}
 		if e.output == outputJSON {
 			err = encoder.Encode(viewRecord(record))
@@ -93,5 +108,5 @@ func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], 
 	if expiring > 0 && e.output != outputJSON && text.Format == kvtext.Escaped && !keysOnly {
 		warnf(cmd, "the expiry of %s is left out: --format jsonl and --format csv keep it", plural.Of(expiring, "record"))
 	}
-	return nil
+	return collections.err()
 }

@@ -138,7 +138,7 @@ func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
 	}
 	err := e.show(cmd, view, func(out io.Writer) {
 		for _, r := range view.Records {
-			fmt.Fprintf(out, "%s\t%s\n", r.Key, r.Value)
+			fmt.Fprintf(out, "%s\t%s\n", r.Key, *r.Value)
 		}
 	})
 	if err == nil && !result.Succeeded {

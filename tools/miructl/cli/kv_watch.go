@@ -24,7 +24,8 @@ func newKVWatch(e *env) *cobra.Command {
 		Long: `Print the changes of a key, a prefix or a range, or else of all keys, until
 interrupted. Each line is "put<TAB>key<TAB>value", "delete<TAB>key" or
 "expire<TAB>key", escaped as by kv scan. A put lacks its value if that is large
-and already replaced. With --with-state, the lines "reset" and "ready" enclose
+and already replaced. A write to a collection is "change<TAB>key<TAB>type<TAB>command",
+without elements. With --with-state, the lines "reset" and "ready" enclose
 the present records. With -o json, one object per line; some have a token for
 --resume-token.`,
 		Args: cobra.MaximumNArgs(1),
@@ -66,6 +67,8 @@ type eventView struct {
 	Event        string  `json:"event"`
 	Key          string  `json:"key,omitempty"`
 	Value        *string `json:"value,omitempty"`
+	Type         string  `json:"type,omitempty"`
+	Command      string  `json:"command,omitempty"`
 	ValueOmitted bool    `json:"value_omitted,omitempty"`
 	Version      uint64  `json:"version,omitempty"`
 	VersionText  uint64  `json:"version_text,string,omitempty"`
@@ -76,9 +79,10 @@ type eventView struct {
 func viewEvent(e client.Event, keysOnly bool) eventView {
 	v := eventView{
 		Event: e.Kind.String(), Key: kvtext.Escape(e.Key), ValueOmitted: e.ValueOmitted, Version: e.Version, VersionText: e.Version,
+		Type: typeText(e.Type), Command: e.Command,
 		Expires: kvtext.FormatTime(e.Expiry), ResumeToken: base64.RawURLEncoding.EncodeToString(e.ResumeToken),
 	}
-	if e.Kind == client.EventPut && !keysOnly && !e.ValueOmitted {
+	if e.Kind == client.EventPut && !keysOnly && !e.ValueOmitted && e.Type == client.TypeString {
 		v.Value = new(kvtext.Escape(e.Value))
 	}
 	return v
@@ -118,6 +122,10 @@ func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.C
 }
 
 func printEvent(out io.Writer, v eventView) error {
+	if v.Event == client.EventPut.String() && v.Type != "" {
+		_, err := fmt.Fprintf(out, "change\t%s\t%s\t%s\n", v.Key, v.Type, v.Command)
+		return err
+	}
 	line := v.Event
 	if v.Key != "" {
 		line += "\t" + v.Key

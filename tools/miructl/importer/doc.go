@@ -1,6 +1,6 @@
 // Package importer copies the keys of a Redis server, an RDB file or an etcd cluster into Miruvor.
 //
-// An import first reads the whole source into a Snapshot, which is a temporary file. So a damaged
+// An import first reads the whole source into a Snapshot, which is in temporary files. So a damaged
 // source, and all that cannot be carried, is known before the first write, and a slow target does
 // not keep etcd's revision in use. Package bulk then writes the snapshot and compares it.
 //
@@ -8,6 +8,8 @@
 //
 //	to change                                    edit
 //	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go
+//	how collections are read from Redis          redis_collections.go, redis_streams.go
+//	their limits; their writing and comparison   collection_snapshot.go; collection_target.go
 //	how a source is reached                      source.go
 //	what is left out, and its list               snapshot.go, omissions.go
 //	existing keys, the comparison                target.go

@@ -11,6 +11,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 const (
@@ -105,6 +107,8 @@ func (r *Redis) explain(err error) error {
 		remedy = "; check --source-user and --source-password-file"
 	case "NOPERM":
 		remedy = "; the user needs the keys, and +@read +info +select +cluster|nodes +function|list"
+	case "WRONGTYPE", "NOGROUP":
+		remedy = "; a key was replaced while it was read: stop the writers, or import an RDB file"
 	case "MOVED", "ASK":
 		remedy = "; name a master of the Redis Cluster, at a time when no slot is moving"
 	}
@@ -196,8 +200,11 @@ func scan(ctx context.Context, from *redis.Client, prefix string, page func([]st
 
 // readPage asks for lengths before values, so that a value beyond the limit is never fetched.
 func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
-	keys, err := r.keepStrings(ctx, keys, to)
+	keys, collections, err := r.sortByType(ctx, keys, to)
 	if err != nil {
+		return err
+	}
+	if err := r.readCollections(ctx, collections, to); err != nil {
 		return err
 	}
 	pipe, lengths := r.client.Pipeline(), make([]*redis.IntCmd, len(keys))
@@ -226,30 +233,43 @@ func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error
 	return r.fetch(ctx, batch, to)
 }
 
-// keepStrings omits the keys of other types, and returns the rest.
-func (r *Redis) keepStrings(ctx context.Context, keys []string, to *Snapshot) (kept []string, err error) {
+// sortByType omits the keys of other types than Miruvor's, which are those of modules.
+func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (plain []string, collections []typedKey, err error) {
 	pipe, types := r.client.Pipeline(), make([]*redis.StatusCmd, len(keys))
 	for i, key := range keys {
 		types[i] = pipe.Type(ctx, key)
 	}
 	if _, err := pipe.Exec(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for i, key := range keys {
-		switch kind := types[i].Val(); kind {
-		case "string":
-			kept = append(kept, key)
-		case "none":
+		kind := types[i].Val()
+		switch t, known := collection.TypeNamed(kind); {
+		case kind == "none":
 			to.Expired++
-		default:
+		case kind == "string":
+			plain = append(plain, key)
+		case !known:
 			to.omit("key of type "+kind, key)
+		case to.admit(key, 0):
+			collections = append(collections, typedKey{key, t})
 		}
 	}
-	return kept, nil
+	return plain, collections, nil
+}
+
+// The replies of PTTL that are no time.
+const noExpiry, noKey = -1, -2
+
+// expiryOfTTL converts a reply of PTTL. A key that is gone has an expiry that has passed.
+func expiryOfTTL(ttl int64) int64 {
+	if ttl == noExpiry {
+		return 0
+	}
+	return expiryAfter(ttl)
 }
 
 func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
-	const noExpiry, noKey = -1, -2 // replies of PTTL
 	pipe, values, ttls := r.client.Pipeline(), make([]*redis.StringCmd, len(keys)), make([]*redis.Cmd, len(keys))
 	for i, key := range keys {
 		values[i] = pipe.Get(ctx, key)
@@ -271,11 +291,7 @@ func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
 		if err != nil {
 			return err
 		}
-		e := entry{Key: []byte(key), Value: value}
-		if ttl != noExpiry {
-			e.ExpiryMs = expiryAfter(ttl)
-		}
-		if err := to.add(e); err != nil {
+		if err := to.add(entry{Key: []byte(key), Value: value, ExpiryMs: expiryOfTTL(ttl)}); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -87,6 +88,7 @@ func (s redisServer) fill() {
 	s.do("move", "other", 3)
 	for i := range 5 {
 		s.do("hset", fmt.Sprint("hash\n", i), "f", "v")
+		s.do("sadd", fmt.Sprint("set\n", i), strings.Repeat("m", collection.MaxName+1))
 	}
 	s.do("xadd", "stream", "*", "f", "v")
 	s.do("function", "load", "#!lua name=lib\nredis.register_function('f', function() return 1 end)")
@@ -94,7 +96,7 @@ func (s redisServer) fill() {
 
 func expectFilled(t *testing.T, got taken) {
 	t.Helper()
-	if len(got.keys) != 2507 || got.Keys != 2507 || got.Expiring != 2 {
+	if len(got.keys) != 2507 || got.Keys != 2513 || got.Collections != 6 || got.Expiring != 2 {
 		t.Errorf("%d keys; %+v", len(got.keys), got.Summary)
 	}
 	for key, want := range map[string]string{"\x00\xff\n": "\xfe\x00", "empty": "", "n/2499": "2499"} {
@@ -107,8 +109,8 @@ func expectFilled(t *testing.T, got taken) {
 		t.Errorf("a distant expiry became %d", far)
 	}
 	got.expectOmitted(t, map[string]int64{
-		"key of type hash": 5, "key of type stream": 1, "key of database 3": 1, "library of functions": 1,
-		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1,
+		"key of database 3": 1, "library of functions": 1,
+		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1, "set with a field or member over 64 KiB": 5,
 	})
 }
 

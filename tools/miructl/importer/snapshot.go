@@ -1,19 +1,19 @@
 package importer
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 
@@ -22,6 +22,9 @@ type Summary struct {
 	Keys     int64 `json:"keys"` // that can be carried
 	Bytes    int64 `json:"bytes"`
 	Expiring int64 `json:"keys_with_expiry"`
+	// Collections is how many of the keys are no strings, and Elements what they hold.
+	Collections int64 `json:"collections"`
+	Elements    int64 `json:"elements"`
 	// Expired counts the keys that the source still listed, but whose time had passed.
 	Expired int64 `json:"expired_in_source"`
 	// Revision is set for etcd.
@@ -29,34 +32,28 @@ type Summary struct {
 	Omitted  []Omission `json:"omitted"`
 }
 
-// Snapshot holds the keys of a source in a temporary file. One goroutine owns it.
+// Snapshot holds the keys of a source in temporary files. One goroutine fills it.
 type Snapshot struct {
 	Summary
 
-	file    *os.File
-	buffer  *bufio.Writer
-	encoder *gob.Encoder
-	omitted omissions
-	seen    *atomic.Int64
+	// strings has entries, and index a spooled for each whole collection in pieces.
+	strings, index, pieces *bulk.Spool
+	encoder, indexEncoder  *gob.Encoder
+	probes                 bulk.Probes
+	omitted                omissions
+	seen                   *atomic.Int64
 }
 
-// entry is a key in the file.
+// entry is a string.
 type entry struct {
 	Key, Value []byte
 	ExpiryMs   int64 // since 1970, or 0 for never
 }
 
 // Take reads a source. It writes a line "kind<TAB>name" to list for all that cannot be carried, and
-// counts in seen as it goes.
+// counts keys and elements in seen as it goes.
 func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
-	file, err := os.CreateTemp("", "miructl-import-*")
-	if err != nil {
-		return nil, temporaryFileError(err)
-	}
-	// Without a name, no copy of the data outlives a killed process. Windows refuses: see Close.
-	_ = os.Remove(file.Name())
-	s := &Snapshot{file: file, buffer: bufio.NewWriter(file), omitted: newOmissions(list), seen: seen}
-	s.encoder = gob.NewEncoder(s.buffer)
+	s := &Snapshot{omitted: newOmissions(list), seen: seen}
 	if err := s.fill(ctx, from, prefix); err != nil {
 		s.Close()
 		return nil, err
@@ -65,6 +62,13 @@ func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen 
 }
 
 func (s *Snapshot) fill(ctx context.Context, from Source, prefix string) error {
+	for _, file := range []**bulk.Spool{&s.strings, &s.index, &s.pieces} {
+		var err error
+		if *file, err = bulk.NewSpool(); err != nil {
+			return temporaryFileError(err)
+		}
+	}
+	s.encoder, s.indexEncoder = gob.NewEncoder(s.strings), gob.NewEncoder(s.index)
 	if err := from.Read(ctx, prefix, s); err != nil {
 		return err
 	}
@@ -73,13 +77,16 @@ func (s *Snapshot) fill(ctx context.Context, from Source, prefix string) error {
 	}
 	s.Omitted = s.omitted.kinds
 	slices.SortFunc(s.Omitted, func(a, b Omission) int { return cmp.Compare(a.Kind, b.Kind) })
-	return temporaryFileError(s.buffer.Flush())
+	return temporaryFileError(errors.Join(s.strings.Flush(), s.index.Flush(), s.pieces.Flush()))
 }
 
-// Close removes the file.
+// Close removes the files.
 func (s *Snapshot) Close() {
-	s.file.Close()
-	_ = os.Remove(s.file.Name())
+	for _, file := range []*bulk.Spool{s.strings, s.index, s.pieces} {
+		if file != nil {
+			file.Close()
+		}
+	}
 }
 
 func temporaryFileError(err error) error {
@@ -113,13 +120,17 @@ func (s *Snapshot) add(e entry) error {
 	if !s.admit(string(e.Key), int64(len(e.Value))) {
 		return nil
 	}
+	s.count(int64(len(e.Key)+len(e.Value)), e.ExpiryMs)
+	return temporaryFileError(s.encoder.Encode(e))
+}
+
+func (s *Snapshot) count(bytes, expiryMs int64) {
 	s.seen.Add(1)
 	s.Keys++
-	s.Bytes += int64(len(e.Key) + len(e.Value))
-	if e.ExpiryMs != 0 {
+	s.Bytes += bytes
+	if expiryMs != 0 {
 		s.Expiring++
 	}
-	return temporaryFileError(s.encoder.Encode(e))
 }
 
 // expiryAfter turns a remaining lifetime into a time, so that the source's clock does not matter.
@@ -129,7 +140,7 @@ func expiryAfter(ms int64) int64 {
 	return now + min(ms, command.MaxTime-now)
 }
 
-// records reads a snapshot from its start, for package bulk.
+// records reads the strings of a snapshot, for package bulk.
 type records struct {
 	decoder *gob.Decoder
 	number  int
@@ -139,7 +150,7 @@ type records struct {
 }
 
 func (s *Snapshot) records() *records {
-	return &records{decoder: gob.NewDecoder(io.NewSectionReader(s.file, 0, math.MaxInt64))}
+	return &records{decoder: gob.NewDecoder(io.NewSectionReader(s.strings, 0, math.MaxInt64))}
 }
 
 func (r *records) Next() (kvtext.Record, error) {
@@ -149,14 +160,18 @@ func (r *records) Next() (kvtext.Record, error) {
 		return kvtext.Record{}, err
 	}
 	r.bytes += int64(len(e.Key) + len(e.Value))
+	return kvtext.Record{Key: e.Key, Value: e.Value, Expiry: expiryToMatch(e.ExpiryMs, r.anyExpiry)}, nil
+}
+
+func expiryToMatch(ms int64, anyTime bool) kvtext.Expiry {
 	expiry := kvtext.Expiry{Stated: true}
-	if e.ExpiryMs != 0 {
-		expiry.At = time.UnixMilli(e.ExpiryMs)
-		if r.anyExpiry {
+	if ms != 0 {
+		expiry.At = time.UnixMilli(ms)
+		if anyTime {
 			expiry.TTL = max(time.Until(expiry.At).Round(time.Second), time.Second)
 		}
 	}
-	return kvtext.Record{Key: e.Key, Value: e.Value, Expiry: expiry}, nil
+	return expiry
 }
 
 func (r *records) Line() int    { return r.number }

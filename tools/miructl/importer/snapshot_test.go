@@ -109,7 +109,11 @@ func (all entries) Read(_ context.Context, _ string, to *Snapshot) (err error) {
 }
 
 // faultyCluster loses the key "lost", and every expiry.
-type faultyCluster struct{ values sync.Map }
+type faultyCluster struct {
+	bulk.Collections // nil: it gets only strings
+
+	values sync.Map
+}
 
 func (c *faultyCluster) Put(_ context.Context, key, value []byte, _ ...client.WriteOption) (client.Write, error) {
 	if string(key) != "lost" {
@@ -139,11 +143,11 @@ func TestTheComparisonFindsALostKeyAndALostExpiry(t *testing.T) {
 	}, "")
 	for _, keep := range []bool{false, true} {
 		target := Target{Cluster: &faultyCluster{}, KeepExisting: keep}
-		var written bulk.Progress
+		var written Progress
 		if _, err := target.Write(t.Context(), got.Snapshot, &written); err != nil || written.Expired.Load() != 1 {
 			t.Fatalf("%d expired: %v", written.Expired.Load(), err)
 		}
-		found, err := target.Compare(t.Context(), got.Snapshot, new(bulk.Progress))
+		found, err := target.Compare(t.Context(), got.Snapshot, new(Progress))
 		if err != nil || len(found) != 2 || string(found[0].Key) != "lost" || string(found[1].Key) != "expiring" {
 			t.Errorf("differences %+v: %v", found, err)
 		}

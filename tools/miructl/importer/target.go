@@ -12,7 +12,7 @@ import (
 // Cluster is what an import asks of a client.
 type Cluster interface {
 	bulk.Writer
-	bulk.Reader
+	bulk.Collections
 	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
 }
 
@@ -24,6 +24,15 @@ type Target struct {
 	KeepExisting bool
 }
 
+// Progress may be read while a step goes on. Records counts keys of every type.
+type Progress struct {
+	bulk.Progress
+	Elements atomic.Int64
+}
+
+// Done counts up to the keys and elements of the snapshot.
+func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
+
 // FirstKey returns a key of the cluster that begins with prefix, or nil.
 func (t Target) FirstKey(ctx context.Context, prefix string) ([]byte, error) {
 	for record, err := range t.Cluster.Scan(ctx, client.Range{Prefix: []byte(prefix), Limit: 1, KeysOnly: true}) {
@@ -34,22 +43,30 @@ func (t Target) FirstKey(ctx context.Context, prefix string) ([]byte, error) {
 
 // Write writes the snapshot, and returns how many of done.Records existed and were kept. A write
 // that took effect without an answer counts as kept, because its retry finds the key.
-func (t Target) Write(ctx context.Context, s *Snapshot, done *bulk.Progress) (kept int64, err error) {
-	if !t.KeepExisting {
-		return 0, bulk.Load(ctx, t.Cluster, s.records(), t.options(), done)
+func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {
+	var to bulk.Writer = t.Cluster
+	absent := &absentWriter{to: t.Cluster}
+	if t.KeepExisting {
+		to = absent
 	}
-	to := &absentWriter{to: t.Cluster}
-	err = bulk.Load(ctx, to, s.records(), t.options(), done)
-	return to.kept.Load(), err
+	if err = bulk.Load(ctx, to, s.records(), t.options(), &done.Progress); err == nil {
+		kept, err = t.writeCollections(ctx, s, done)
+	}
+	return kept + absent.kept.Load(), err
 }
 
 // Compare returns the keys that the cluster does not hold as the snapshot does. A key that was kept
 // may come from an earlier import, which computed a slightly different expiry. So with
 // KeepExisting it only matters whether a key expires.
-func (t Target) Compare(ctx context.Context, s *Snapshot, done *bulk.Progress) ([]bulk.Difference, error) {
+func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
 	want.anyExpiry = t.KeepExisting
-	return bulk.Verify(ctx, t.Cluster, want, t.options(), done)
+	ofStrings, err := bulk.Verify(ctx, t.Cluster, want, t.options(), &done.Progress)
+	if err != nil {
+		return nil, err
+	}
+	ofCollections, err := t.compareCollections(ctx, s, done)
+	return append(ofStrings, ofCollections...), err
 }
 
 func (t Target) options() bulk.Options {

@@ -23,6 +23,8 @@ type jsonInput struct {
 	// A load cannot set versions. They only reveal `kv scan -o json`, whose strings are escaped.
 	Version     json.RawMessage `json:"version"`
 	VersionText json.RawMessage `json:"version_text"`
+	// Type marks a collection in the output of a scan.
+	Type json.RawMessage `json:"type"`
 }
 
 func parseJSON(line []byte) (record Record, err error) {
@@ -30,6 +32,9 @@ func parseJSON(line []byte) (record Record, err error) {
 	dropped, err := strictjson.UnmarshalStrict(line, &in)
 	if err != nil {
 		return Record{}, fmt.Errorf("%w: each line must be one whole object, as jq -c prints them (for an array: jq -c '.[]')", err)
+	}
+	if in.Type != nil {
+		return Record{}, errors.New(`a record with the field "type" is a collection without its elements: scan with --strings-only, or use miructl backup`)
 	}
 	if len(dropped) > 0 {
 		return Record{}, fmt.Errorf("%w: a record has key or key_base64, value or value_base64, and perhaps expires or ttl", dropped[0])

@@ -1,0 +1,51 @@
+package bulk
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// Digest stands for the contents of a collection, however they are cut into pieces. Only in a list does
+// their order count. It leaves out the times of a stream's consumers and pending entries, which an
+// import computes from its own clock.
+type Digest struct {
+	Type     client.Type
+	Elements uint64
+	Sum      uint64
+}
+
+// Add takes the next piece.
+func (d *Digest) Add(p client.Piece) {
+	d.Type = p.Type
+	var text []byte
+	for _, e := range p.Elements {
+		text = text[:0]
+		if p.Type == client.TypeList {
+			text = binary.AppendUvarint(text, d.Elements)
+		}
+		for i, word := range e {
+			if p.Type != client.TypeStream || !isTime(string(e[0]), i) {
+				text = append(binary.AppendUvarint(text, uint64(len(word))), word...)
+			}
+		}
+		sum := sha256.Sum256(text)
+		d.Sum += binary.BigEndian.Uint64(sum[:])
+		d.Elements++
+	}
+}
+
+// isTime reports whether a word of a stream's element is a time.
+func isTime(tag string, word int) bool {
+	const seen, active, delivered = 3, 4, 4
+	return tag == collection.StreamConsumer && (word == seen || word == active) || tag == collection.StreamPending && word == delivered
+}
+
+// String completes the phrase "the key holds".
+func (d Digest) String() string {
+	return fmt.Sprintf("a %v of %s with checksum %016x", d.Type, plural.Of(d.Elements, "element"), d.Sum)
+}

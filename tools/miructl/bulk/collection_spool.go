@@ -1,0 +1,100 @@
+package bulk
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"iter"
+	"os"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// AppendPiece encodes a piece, without its version and expiry.
+func AppendPiece(b []byte, p client.Piece) []byte {
+	whole := collection.Piece{Type: collection.Type(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]collection.Element, len(p.Elements))}
+	for i, e := range p.Elements {
+		whole.Elements[i] = collection.Element(e)
+	}
+	return collection.AppendPiece(b, &whole)
+}
+
+// ParsePiece decodes a piece, whose words point into b.
+func ParsePiece(b []byte) (client.Piece, error) {
+	p, err := collection.ParsePiece(b)
+	return PieceOf(p), err
+}
+
+// PieceOf converts a piece to the form of the client.
+func PieceOf(p collection.Piece) client.Piece {
+	converted := client.Piece{Type: client.Type(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]client.Element, len(p.Elements))}
+	for i, e := range p.Elements {
+		converted.Elements[i] = client.Element(e)
+	}
+	return converted
+}
+
+// Spool is a temporary file. One goroutine writes it, and after Flush any may read it.
+type Spool struct {
+	*bufio.Writer
+	file *os.File
+	// End is where the next piece begins.
+	End int64
+}
+
+// NewSpool creates the file in $TMPDIR.
+func NewSpool() (*Spool, error) {
+	file, err := os.CreateTemp("", "miructl-*")
+	if err != nil {
+		return nil, err
+	}
+	// Without a name, no copy of the data outlives a killed process. Windows refuses: see Close.
+	_ = os.Remove(file.Name())
+	return &Spool{Writer: bufio.NewWriter(file), file: file}, nil
+}
+
+// Close removes the file.
+func (s *Spool) Close() {
+	s.file.Close()
+	_ = os.Remove(s.file.Name())
+}
+
+// ReadAt implements io.ReaderAt.
+func (s *Spool) ReadAt(b []byte, at int64) (int, error) { return s.file.ReadAt(b, at) }
+
+const lengthBytes = 4
+
+// AddPiece appends a piece behind its length.
+func (s *Spool) AddPiece(p client.Piece) error {
+	framed := AppendPiece(make([]byte, lengthBytes), p)
+	binary.BigEndian.PutUint32(framed, uint32(len(framed)-lengthBytes))
+	s.End += int64(len(framed))
+	_, err := s.Write(framed)
+	return err
+}
+
+// Pieces yields the collection that begins at a position, up to its last piece or an error.
+func (s *Spool) Pieces(at int64) iter.Seq2[client.Piece, error] {
+	return func(yield func(client.Piece, error) bool) {
+		from := io.NewSectionReader(s.file, at, s.End-at)
+		for {
+			p, err := readPiece(from)
+			if !yield(p, err) || err != nil || p.Last {
+				return
+			}
+		}
+	}
+}
+
+func readPiece(from io.Reader) (client.Piece, error) {
+	var length [lengthBytes]byte
+	if _, err := io.ReadFull(from, length[:]); err != nil {
+		return client.Piece{}, err
+	}
+	encoded := make([]byte, binary.BigEndian.Uint32(length[:]))
+	if _, err := io.ReadFull(from, encoded); err != nil {
+		return client.Piece{}, err
+	}
+	return ParsePiece(encoded)
+}

@@ -1,0 +1,52 @@
+// Package clustertest gives the tests of miructl a real router over the stores of package routertest.
+package clustertest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest"
+)
+
+// Cluster has a Go client and a Redis client of one router. It ends with the test.
+type Cluster struct {
+	*client.Client
+	Redis *redis.Client
+}
+
+// New starts an empty cluster of two shards.
+func New(t *testing.T) Cluster {
+	t.Helper()
+	const anyPort = "127.0.0.1:0"
+	stores := routertest.New(t, 1, 2)
+	r, err := router.New(router.Config{
+		Addr: anyPort, RedisAddr: anyPort, HTTPAddr: anyPort, MetricsAddr: anyPort, Placement: routertest.Placement{Cluster: stores},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(ctx) }()
+	t.Cleanup(func() {
+		stop()
+		<-ended
+	})
+	waittest.UntilNil(t, "the router is ready", r.Ready)
+	kv, err := client.Open(t.Context(), r.Addr(), client.Options{Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute})}
+	t.Cleanup(func() {
+		kv.Close()
+		c.Redis.Close()
+	})
+	return c
+}

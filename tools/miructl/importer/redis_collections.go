@@ -1,0 +1,214 @@
+package importer
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const (
+	// pageElements is about how many elements one request asks for.
+	pageElements = 512
+	// firstPages is how many collections are asked for their first page in one round trip.
+	firstPages = 32
+)
+
+// typedKey is a collection in the source.
+type typedKey struct {
+	name string
+	typ  collection.Type
+}
+
+// request returns the command for the page at a cursor. A stream's asks for its counters.
+func (k typedKey) request(cursor any) []any {
+	switch k.typ {
+	case collection.Hash:
+		return []any{"hscan", k.name, cursor, "count", pageElements}
+	case collection.Set:
+		return []any{"sscan", k.name, cursor, "count", pageElements}
+	case collection.SortedSet:
+		return []any{"zscan", k.name, cursor, "count", pageElements}
+	case collection.List:
+		return []any{"lrange", k.name, cursor, cursor.(int) + pageElements - 1}
+	default:
+		return []any{"xinfo", "stream", k.name}
+	}
+}
+
+func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Snapshot) error {
+	for batch := range slices.Chunk(keys, firstPages) {
+		pipe := r.client.Pipeline()
+		pages, ttls := make([]*redis.Cmd, len(batch)), make([]*redis.Cmd, len(batch))
+		for i, key := range batch {
+			pages[i] = pipe.Do(ctx, key.request(0)...)
+			ttls[i] = pipe.Do(ctx, "pttl", key.name)
+		}
+		if _, err := pipe.Exec(ctx); err != nil && !isGone(err) {
+			return err
+		}
+		expiries := make([]int64, len(batch)) // now, because reading may take long
+		for i := range batch {
+			ttl, err := ttls[i].Int64()
+			if err != nil {
+				return err
+			}
+			expiries[i] = expiryOfTTL(ttl)
+		}
+		for i, key := range batch {
+			if err := r.readCollection(ctx, key, pages[i], to.begin(key.name, key.typ, expiries[i])); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isGone reports whether a command on a stream has failed because its key is absent.
+func isGone(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "ERR no such key")
+}
+
+func (r *Redis) readCollection(ctx context.Context, key typedKey, first *redis.Cmd, b *builder) (err error) {
+	switch key.typ {
+	case collection.List:
+		err = r.readList(ctx, key, first, b)
+	case collection.Stream:
+		err = r.readStream(ctx, key.name, first, b)
+	default:
+		err = r.readMembers(ctx, key, first, b)
+	}
+	if kind, ok := errors.AsType[uncarriable](err); ok {
+		b.to.omit(string(kind), key.name)
+		return nil
+	}
+	if isGone(err) {
+		b.to.Expired++
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%w, while reading the %v %.80q", err, key.typ, key.name)
+	}
+	return b.finish()
+}
+
+func (r *Redis) readList(ctx context.Context, key typedKey, page *redis.Cmd, b *builder) error {
+	for next := pageElements; ; next += pageElements {
+		values, err := page.StringSlice()
+		if err != nil {
+			return err
+		}
+		for _, value := range values {
+			if err := b.add(value); err != nil {
+				return err
+			}
+		}
+		if len(values) < pageElements {
+			return nil
+		}
+		page = r.client.Do(ctx, key.request(next)...)
+	}
+}
+
+// readMembers scans a hash, a set or a sorted set. A scan may repeat a member, which a load would
+// refuse, so it remembers a hash of each.
+func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, b *builder) error {
+	seen := map[[16]byte]struct{}{}
+	for {
+		cursor, elements, err := parseScan(page, key.typ)
+		if err != nil {
+			return err
+		}
+		var names []string
+		for _, words := range elements {
+			sum := sha256.Sum256([]byte(words[0]))
+			if _, repeated := seen[[16]byte(sum[:])]; repeated {
+				continue
+			}
+			seen[[16]byte(sum[:])] = struct{}{}
+			names = append(names, words[0])
+			if err := b.add(words...); err != nil {
+				return err
+			}
+		}
+		if err := r.omitFieldExpiries(ctx, key, names, b.to); err != nil || cursor == "0" {
+			return err
+		}
+		page = r.client.Do(ctx, key.request(cursor)...)
+	}
+}
+
+var errMalformed = errors.New("its reply has another form than that of Redis")
+
+// parseScan returns the elements of a page, with scores as Miruvor writes them.
+func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]string, err error) {
+	reply, err := page.Slice()
+	if err != nil {
+		return "", nil, err
+	}
+	width := 2
+	if t == collection.Set {
+		width = 1
+	}
+	if len(reply) != 2 || len(listOf(reply[1]))%width != 0 {
+		return "", nil, errMalformed
+	}
+	elements = slices.Collect(slices.Chunk(wordsOf(reply[1]), width))
+	if t != collection.SortedSet {
+		return fmt.Sprint(reply[0]), elements, nil
+	}
+	for _, words := range elements {
+		score, ok := collection.ParseScore([]byte(words[1]))
+		if !ok {
+			return "", nil, errMalformed
+		}
+		if score == 0 {
+			score = 0 // not -0
+		}
+		words[1] = string(collection.AppendScore(nil, score))
+	}
+	return fmt.Sprint(reply[0]), elements, nil
+}
+
+func listOf(reply any) []any {
+	list, _ := reply.([]any)
+	return list
+}
+
+func wordsOf(reply any) []string {
+	words := make([]string, len(listOf(reply)))
+	for i, word := range listOf(reply) {
+		words[i] = fmt.Sprint(word)
+	}
+	return words
+}
+
+// omitFieldExpiries lists the fields that have an expiry of their own. They are carried without it.
+func (r *Redis) omitFieldExpiries(ctx context.Context, key typedKey, fields []string, to *Snapshot) error {
+	if key.typ != collection.Hash || len(fields) == 0 || !r.hasFieldExpiries() {
+		return nil
+	}
+	ttls, err := r.client.HPTTL(ctx, key.name, fields...).Result()
+	for i, ttl := range ttls[:min(len(ttls), len(fields))] {
+		if ttl >= 0 {
+			to.omit("expiry of a hash field", key.name+" "+fields[i])
+		}
+	}
+	return err
+}
+
+// hasFieldExpiries reads the count of such hashes that Redis has since 7.4, and Valkey since 9.
+func (r *Redis) hasFieldExpiries() bool {
+	for field := range strings.SplitSeq(r.info[fmt.Sprint("db", r.database.Number)], ",") {
+		if name, count, _ := strings.Cut(field, "="); name == "subexpiry" || name == "keys_with_volatile_items" {
+			return count != "0"
+		}
+	}
+	return false
+}

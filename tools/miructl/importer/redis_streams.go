@@ -1,0 +1,148 @@
+package importer
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// properties is a reply of XINFO. Older releases lack some of its fields.
+type properties map[string]any
+
+func propertiesOf(reply any) properties {
+	p, list := properties{}, listOf(reply)
+	for i := 0; i+1 < len(list); i += 2 {
+		p[fmt.Sprint(list[i])] = list[i+1]
+	}
+	return p
+}
+
+// text returns a field, or otherwise if it is absent or null.
+func (p properties) text(name, otherwise string) string {
+	if p[name] == nil {
+		return otherwise
+	}
+	return fmt.Sprint(p[name])
+}
+
+// timeBefore turns an idle time into a time, so that the source's clock does not matter. -1 means never.
+func timeBefore(idleMs any) string {
+	ms, _ := idleMs.(int64)
+	if ms == -1 {
+		return "-1"
+	}
+	return strconv.FormatInt(max(0, time.Now().UnixMilli()-ms), 10)
+}
+
+// readStream adds the counters, the entries, and then each group with what belongs to it.
+func (r *Redis) readStream(ctx context.Context, key string, info *redis.Cmd, b *builder) error {
+	if err := info.Err(); err != nil {
+		return err
+	}
+	about := propertiesOf(info.Val())
+	last := about.text("last-generated-id", "0-0")
+	err := b.add(collection.StreamCounters, last, about.text("entries-added", about.text("length", "0")), about.text("max-deleted-entry-id", "0-0"))
+	if err != nil {
+		return err
+	}
+	request := func(from string) []any { return []any{"xrange", key, from, last, "count", pageElements} }
+	for entry, err := range r.byID(ctx, 2, request) {
+		if err != nil {
+			return err
+		}
+		if err := b.add(append([]string{collection.StreamEntry, fmt.Sprint(entry[0])}, wordsOf(entry[1])...)...); err != nil {
+			return err
+		}
+	}
+	groups, err := r.client.Do(ctx, "xinfo", "groups", key).Slice()
+	if err != nil {
+		return err
+	}
+	for _, group := range groups {
+		if err := r.readGroup(ctx, key, propertiesOf(group), b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *builder) error {
+	group := about.text("name", "")
+	if err := b.add(collection.StreamGroup, group, about.text("last-delivered-id", "0-0"), about.text("entries-read", "-1")); err != nil {
+		return err
+	}
+	consumers, err := r.client.Do(ctx, "xinfo", "consumers", key, group).Slice()
+	if err != nil {
+		return err
+	}
+	known := map[string]bool{}
+	addConsumer := func(name string, idle, inactive any) error {
+		if known[name] {
+			return nil
+		}
+		known[name] = true
+		if inactive == nil { // before Redis 7.2
+			inactive = idle
+		}
+		return b.add(collection.StreamConsumer, group, name, timeBefore(idle), timeBefore(inactive))
+	}
+	for _, reply := range consumers {
+		consumer := propertiesOf(reply)
+		if err := addConsumer(consumer.text("name", ""), consumer["idle"], consumer["inactive"]); err != nil {
+			return err
+		}
+	}
+	request := func(from string) []any { return []any{"xpending", key, group, from, "+", pageElements} }
+	for pending, err := range r.byID(ctx, 4, request) {
+		if err != nil {
+			return err
+		}
+		id, owner, idle, deliveries := fmt.Sprint(pending[0]), fmt.Sprint(pending[1]), pending[2], fmt.Sprint(pending[3])
+		if err := addConsumer(owner, idle, nil); err != nil { // it may have joined since
+			return err
+		}
+		if err := b.add(collection.StreamPending, group, id, owner, timeBefore(idle), deliveries); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// byID yields the items of a command that lists them from an ID on. Each has width fields, and the
+// first is its ID.
+func (r *Redis) byID(ctx context.Context, width int, request func(from string) []any) iter.Seq2[[]any, error] {
+	return func(yield func([]any, error) bool) {
+		for from, more := (collection.StreamID{}), true; more; {
+			page, err := r.client.Do(ctx, request(string(from.Text()))...).Slice()
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, reply := range page {
+				id, ok := idOf(listOf(reply), width)
+				if !ok {
+					yield(nil, errMalformed)
+					return
+				}
+				if !yield(listOf(reply), nil) {
+					return
+				}
+				from, more = id.Next()
+			}
+			more = more && len(page) == pageElements
+		}
+	}
+}
+
+func idOf(item []any, width int) (id collection.StreamID, ok bool) {
+	if len(item) < width {
+		return id, false
+	}
+	return collection.ParseStreamID(fmt.Append(nil, item[0]), 0)
+}
