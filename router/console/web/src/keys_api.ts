@@ -6,14 +6,17 @@ export interface Entry {
   key: Bytes;
   version: string;
   expires?: string;
+  /** Set for a collection, such as "hash". */
+  type?: string;
 }
 
 export interface Stored extends Entry {
+  /** Empty for a collection. */
   value: Bytes;
 }
 
 interface Failed {
-  error?: { message: string };
+  error?: { message: string; wrong_type?: boolean };
 }
 
 interface Answer extends Failed {
@@ -33,36 +36,48 @@ export interface Page {
 
 const pageSize = 100;
 
-export async function scan(prefix: Bytes, token = ""): Promise<Page> {
+export async function scan(prefix: Bytes, token = "", limit = pageSize): Promise<Page> {
   const page = await get<
     Failed & {
-      records: { key?: string; key_base64?: string; version: string; expires?: string }[];
+      records: { key?: string; key_base64?: string; version: string; expires?: string; type?: string }[];
       next_page_token?: string;
     }
-  >(`v1/scan?keys_only&limit=${pageSize}&prefix=${toUrl(prefix)}&page_token=${token}`);
+  >(`v1/scan?keys_only&limit=${limit}&prefix=${toUrl(prefix)}&page_token=${token}`);
   if (page.error) throw new ApiError(503, page.error.message);
   return {
     entries: page.records.map((r) => ({
       key: bytesOfField(r.key, r.key_base64),
       version: r.version,
       expires: r.expires,
+      type: r.type,
     })),
     next: page.next_page_token,
   };
 }
 
+class WrongType extends ApiError {}
+
 async function run(op: string, key: Bytes, fields: object = {}): Promise<Answer> {
   const { answers } = await post<{ answers: [Answer] }>("v1/batch", {
     operations: [{ op, key_base64: btoa(key), ...fields }],
   });
-  if (answers[0].error) throw new ApiError(400, answers[0].error.message);
+  const { error } = answers[0];
+  if (error) throw new (error.wrong_type ? WrongType : ApiError)(400, error.message);
   return answers[0];
 }
 
 /** Returns null if the key does not exist. */
 export async function read(key: Bytes): Promise<Stored | null> {
-  const { found, value, value_base64, version = "", expires } = await run("get", key);
-  return found ? { key, value: bytesOfField(value, value_base64), version, expires } : null;
+  try {
+    const { found, value, value_base64, version = "", expires } = await run("get", key);
+    return found ? { key, value: bytesOfField(value, value_base64), version, expires } : null;
+  } catch (thrown) {
+    if (!(thrown instanceof WrongType)) throw thrown;
+  }
+  const [entry] = (await scan(key, "", 1)).entries; // a key sorts before all others that it is a prefix of
+  if (entry?.key !== key) return null;
+  if (!entry.type) throw new ApiError(409, "the key has just been replaced: open it again");
+  return { ...entry, value: "" };
 }
 
 /** Keeps the expiry, removes it, or sets a time to live such as "90s". */

@@ -72,7 +72,7 @@ export function Changes({ prefix, list: { rescan, update }, onChanged }: Props) 
       {rows.length === 0 && !trouble && <Empty>{ready ? "Waiting for changes." : "Starting the watch…"}</Empty>}
       {rows.length > 0 && (
         <Table label="Changes" columns={["Seen", "Change", "Key", "Value"]}>
-          {rows.map(({ number, seenMs, kind, key, preview }) => (
+          {rows.map(({ number, seenMs, kind, key, preview, type, command }) => (
             <tr key={number}>
               <td class="muted">{clock(seenMs)}</td>
               <td>
@@ -80,7 +80,8 @@ export function Changes({ prefix, list: { rescan, update }, onChanged }: Props) 
               </td>
               <td class="cut bytes">{show(key)}</td>
               <td class="cut bytes">
-                {preview === null ? <span class="muted">already replaced</span> : show(preview)}
+                {type && <span class="muted">{command ? `${type}: ${command}` : type}</span>}
+                {!type && (preview === null ? <span class="muted">already replaced</span> : show(preview))}
               </td>
             </tr>
           ))}

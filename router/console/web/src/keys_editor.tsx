@@ -127,6 +127,7 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
 
   const save = (event: Event) => {
     event.preventDefault();
+    if (record?.type) return;
     task.run(async () => {
       const key = name || parse(newName);
       const bytes = tooLarge ? record.value : value.base64 ? fromBase64(value.text) : bytesOf(value.text);
@@ -162,12 +163,14 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
         <Facts
           facts={[
             ["Version", record.version],
-            ["Size", size(record.value.length)],
+            record.type ? ["Type", record.type] : ["Size", size(record.value.length)],
             ["Expires", expiryText(record.expires)],
           ]}
         />
       )}
-      {tooLarge ? (
+      {record?.type ? (
+        <Empty>The console does not show or change elements. Use miructl kv get, or a Redis client.</Empty>
+      ) : tooLarge ? (
         <Empty>The value is too large to show. Use miructl kv get.</Empty>
       ) : (
         <label>
@@ -181,22 +184,24 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
           />
         </label>
       )}
-      <div class="fields">
-        <label>
-          Expiry
-          <select value={expires} onChange={(e) => setExpires(e.currentTarget.value)}>
-            {record?.expires && <option value="keep">Keep as it is</option>}
-            <option value="never">Never</option>
-            <option value="after">After a time</option>
-          </select>
-        </label>
-        {expires === "after" && (
+      {!record?.type && (
+        <div class="fields">
           <label>
-            Time, such as 90s or 1h30m
-            <input required value={ttl} onInput={(e) => setTtl(e.currentTarget.value)} />
+            Expiry
+            <select value={expires} onChange={(e) => setExpires(e.currentTarget.value)}>
+              {record?.expires && <option value="keep">Keep as it is</option>}
+              <option value="never">Never</option>
+              <option value="after">After a time</option>
+            </select>
           </label>
-        )}
-      </div>
+          {expires === "after" && (
+            <label>
+              Time, such as 90s or 1h30m
+              <input required value={ttl} onInput={(e) => setTtl(e.currentTarget.value)} />
+            </label>
+          )}
+        </div>
+      )}
       {task.error && <Notice tone="bad" text={task.error} />}
       {conflict && (
         <Notice
@@ -211,9 +216,11 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
         </Notice>
       )}
       <div class="buttons">
-        <button type="submit" class="primary" disabled={task.busy}>
-          Save
-        </button>
+        {!record?.type && (
+          <button type="submit" class="primary" disabled={task.busy}>
+            Save
+          </button>
+        )}
         {record && (
           <button type="button" disabled={task.busy} onClick={() => setDeleting(true)}>
             Delete

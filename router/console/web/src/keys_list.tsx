@@ -90,10 +90,11 @@ export function KeyList({ list: { page, error, more }, prefix, opened, onOpen }:
       )}
       {page?.entries.length === 0 && <Empty>{prefix ? "No key has this prefix." : "The cluster has no keys."}</Empty>}
       <ul class="entries">
-        {page?.entries.map(({ key, expires }) => (
+        {page?.entries.map(({ key, expires, type }) => (
           <li key={key}>
             <button type="button" aria-current={key === opened} onClick={() => onOpen(key)}>
               <span class="bytes">{show(key)}</span>
+              {type && <small>{type}</small>}
               {expires && <small>{expiryText(expires)}</small>}
             </button>
           </li>

@@ -7,6 +7,8 @@ export interface Change extends Entry {
   kind: "put" | "delete" | "expire";
   /** The start of the value; null if the key changed again before the router read it. */
   preview: Bytes | null;
+  /** The command that changed a collection, such as "hset". */
+  command?: string;
 }
 
 export interface Watcher {
@@ -25,6 +27,8 @@ interface Data {
   value_omitted?: boolean;
   version: string;
   expires?: string;
+  type?: string;
+  event?: string;
   error?: { reason: string; message: string };
 }
 
@@ -79,6 +83,8 @@ function changeOf(kind: Change["kind"], data: Data): Change {
     key: bytesOfField(data.key, data.key_base64),
     version: data.version,
     expires: data.expires,
+    type: data.type,
+    command: data.event,
     preview: data.value_omitted
       ? null
       : bytesOfField(data.value?.slice(0, previewLength), data.value_base64?.slice(0, previewLength)),

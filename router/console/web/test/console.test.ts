@@ -155,6 +155,27 @@ describe("the console", () => {
     await assert.rejects(cluster.ctl("kv", "get", "raw/größe"));
   });
 
+  it("shows the type of a collection, follows it, and can only delete it", async (t) => {
+    const [host, port] = cluster.router.redis.split(":");
+    const client = connect(Number(port), host).resume();
+    t.after(() => client.destroy());
+    await cluster.put("typed/h2", "text");
+    const page = await open(t, "keys/typed/");
+    await button(page, "Watch").click();
+    await page.getByText("Waiting for changes").waitFor();
+    client.write("HSET typed/h field value\r\n");
+    await page.getByRole("row", { name: "put typed/h hash: hset" }).waitFor();
+    await page.reload();
+    await button(page, "typed/h hash").click();
+    await page.getByText("does not show or change elements").waitFor();
+    assert.equal(await button(page, "Save").count(), 0);
+    await inspect(page, "collection");
+    await button(page, "Delete").click();
+    await button(page, "Confirm").click();
+    await button(page, "typed/h hash").waitFor({ state: "detached" });
+    await assert.rejects(cluster.ctl("kv", "get", "typed/h"));
+  });
+
   it("watches a prefix, through a restart of its router", async (t) => {
     await cluster.put("live/a", "1");
     const page = await open(t, "keys/live/");
