@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
@@ -33,6 +34,7 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	from, _, _ := protectedConsole(t)
 	from.run("role add shop", "role grant shop read,write shop/", "kv put shop/1 apple", "kv put other 1",
 		"config set store.down-after 30m", "config set placement.isolation zone", "quota set --cluster --keys 1000")
+	from.importList("queue", "first", "second")
 	from.save("ann", "user add ann --role shop --generate-password")
 	from.save("token", "token create ann ci")
 	from.save("reader", "user add reader --role readonly --generate-password")
@@ -54,10 +56,11 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	to.expect("backup restore --users --dry-run"+at, 0, "would be applied: user ann")
 	to.expect("backup restore --no-keys --users --existing fail --dry-run"+at, 0, "not applied: setting store.down-after=30m0s: --settings applies it")
 	expectText(t, to.ctl(to.words("backup restore --users"+at)...),
-		"2 keys written", "\napplied: setting store.down-after=30m0s", "not applied: setting placement.isolation=zone: the stores have 0 values",
+		"3 keys written", "\napplied: setting store.down-after=30m0s", "not applied: setting placement.isolation=zone: the stores have 0 values",
 		"\napplied: user ann", "\napplied: quota of the cluster", "not applied: user admin: you are this user")
 	to.expect("config get store.down-after", 0, "30m0s  (default")
 	to.expect("kv get shop/1 --user ann --password-file "+from.dir+"/ann", 0, "apple")
+	to.expect("kv get queue", 0, "first\nsecond\n")
 	to.expect("kv get other --token-file "+from.dir+"/token", 3, "ann")
 	to.expect("backup restore --no-keys --users --existing fail"+at, 6, "nothing was restored")
 	to.expect("backup restore --merge --users --user reader --password-file "+from.dir+"/reader"+at, 3, "nothing was restored")
@@ -68,6 +71,15 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	to.expect("backup ls"+at, 6, "miruvor-users.json: the backup is damaged")
+}
+
+// importList copies a list from a Redis server.
+func (c console) importList(key string, values ...string) {
+	addr := redistest.Redis(c.t)
+	conn := redistest.Dial(c.t, addr)
+	defer conn.Close()
+	conn.Do(append([]string{"rpush", key}, values...)...)
+	c.run("import redis --merge " + addr)
 }
 
 // s3Server is a running SeaweedFS.

@@ -22,6 +22,8 @@ import (
 func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	from, to := startCluster(t, 1, 4), startCluster(t, 1, 7)
 	still := from.writeStableKeys(3_000)
+	from.writeCollections("first")
+	from.checkToolsOnCollections("first")
 	dir := filepath.Join(t.TempDir(), "b")
 
 	from.interruptedBackupLeavesNothing(dir)
@@ -47,6 +49,7 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 		t.Fatalf("a dry run left %d keys", len(held))
 	}
 	to.ctl("backup", "restore", dir)
+	to.expectRestored(from.samples())
 	restored := to.allRecords()
 	if len(restored) != made.Keys {
 		t.Errorf("safety violation: %d keys of %d came back", len(restored), made.Keys)
@@ -67,6 +70,11 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	}
 	to.refuses(6, "holds keys", "backup", "restore", dir)
 	to.refuses(6, "nothing was written", "backup", "restore", dir, "--merge", "--existing", "fail")
+
+	from.ctl("backup", "create", dir+"-scan", "--cut=off")
+	to.deleteSamples("")
+	to.ctl("backup", "restore", dir+"-scan", "--merge")
+	to.expectRestored(from.samples())
 }
 
 // writeStableKeys writes keys that are never overwritten; every tenth expires tomorrow.
@@ -191,7 +199,7 @@ func (c *cluster) allRecords() map[string]client.Record {
 	kv := c.open()
 	defer kv.Close()
 	all := map[string]client.Record{}
-	for r, err := range kv.Scan(c.t.Context(), client.Range{}) {
+	for r, err := range kv.Scan(c.t.Context(), client.Range{WithTypes: true}) {
 		if err != nil {
 			c.t.Fatal(err)
 		}

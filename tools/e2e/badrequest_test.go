@@ -3,6 +3,8 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/redistest"
 )
 
 // badRequest is a failing command with its exit code and the text that names cause and remedy.
@@ -19,6 +21,9 @@ type badRequest struct {
 func TestEndToEndBadRequestsAreExplained(t *testing.T) {
 	c := startCluster(t, 3, 4)
 	c.ctl("kv", "put", "kept", "as it is")
+	conn := redistest.Dial(t, c.router.redis)
+	defer conn.Close()
+	expectText(t, conn.Do("sadd", "members", "a"), ":1")
 	longKey := strings.Repeat("k", 5<<10)
 	unusedAddr := "127.0.0.1:" + itoa(freePorts(t, 1)[0])
 
@@ -83,6 +88,7 @@ func TestEndToEndBadRequestsAreExplained(t *testing.T) {
 			name: "no server, status", args: []string{"cluster", "status"}, endpoint: unusedAddr, code: 5,
 			says: []string{"cannot reach the cluster", unusedAddr, "miructl playground", "--endpoints"},
 		},
+		{name: "value of a collection", args: []string{"kv", "cas", "members", "a", "b"}, code: 3, says: []string{"refused INVALID_ARGUMENT"}},
 		{name: "unknown command", args: []string{"kv", "fetch"}, code: 2, says: []string{"fetch"}},
 	} {
 		t.Run(bad.name, func(t *testing.T) {

@@ -72,11 +72,11 @@ func (c *cluster) samples() contents {
 	kv := c.open()
 	defer kv.Close()
 	all := contents{}
-	for r, err := range kv.Scan(c.t.Context(), client.Range{Prefix: []byte(samplePrefix)}) {
+	for r, err := range kv.Scan(c.t.Context(), client.Range{Prefix: []byte(samplePrefix), WithTypes: true}) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		f := fingerprint{Value: fmt.Sprintf("%.8x", sha256.Sum256(r.Value)), Version: r.Version}
+		f := fingerprint{Value: fmt.Sprintf("%.8x", sha256.Sum256(c.withElements(kv, r).Value)), Version: r.Version}
 		if !r.Expiry.IsZero() {
 			f.ExpiryMs = r.Expiry.UnixMilli()
 		}

@@ -16,7 +16,11 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 	source := redis.NewClient(&redis.Options{Addr: addr})
 	defer source.Close()
 	for _, command := range [][]any{
-		{"mset", "a/1", "one", "b/1", "two"}, {"set", "a/2", "later", "pxat", int64(math.MaxInt64)}, {"hset", "cart", "f", "v"}, {"config", "set", "requirepass", "s3cret"},
+		{"mset", "a/1", "one", "b/1", "two"},
+		{"set", "a/2", "later", "pxat", int64(math.MaxInt64)},
+		{"hset", "cart", "f", "v"},
+		{"sadd", "wide", strings.Repeat("m", 65<<10)},
+		{"config", "set", "requirepass", "s3cret"},
 	} {
 		if err := source.Do(t.Context(), command...).Err(); err != nil {
 			t.Fatal(err)
@@ -32,27 +36,28 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 		holds string // the values afterwards
 	}{
 		{"--accept-omissions", 6, "the cluster holds keys, such as b/1", "mine"},
-		{"--merge --omissions-file @list", 6, "key of type hash", "mine"},
+		{"--merge --omissions-file @list", 6, "set with a field or member over 64 KiB", "mine"},
 		{"--merge --omissions-file @list", 1, "must name a new file", "mine"},
-		{"--overwrite --accept-omissions --dry-run", 0, "read 3 keys (20 B), 1 with an expiry", "mine"},
+		{"--overwrite --accept-omissions --dry-run", 0, "read 4 keys (26 B), 1 with an expiry, 1 collection with 1 element", "mine"},
 		{"--prefix a/", 0, "compared 2 keys: 0 differences", "one later mine"},
-		{"--merge --accept-omissions", 6, "kept 3 existing keys\ncompared 3 keys: 1 difference\nb/1 holds mine, in the source two", "one later mine"},
-		{"--overwrite --yes --accept-omissions -o json", 0, `"written": 3`, "one later two"},
+		{"--merge --accept-omissions", 6, "kept 3 existing keys\ncompared 4 keys: 1 difference\nb/1 holds mine, in the source two", "one later mine"},
+		{"--overwrite --yes --accept-omissions -o json", 0, `"written": 4`, "one later two"},
 	} {
 		got := miructl(t, "", c.pd.addr, c.words("import redis "+addr+" --source-password-file @password "+step.flags)...)
 		if got.code != step.code || !strings.Contains(got.out+got.err, step.says) {
 			t.Fatalf("%s: %+v", step.flags, got)
 		}
 		var values []string
-		for line := range strings.Lines(miructl(t, "", c.pd.addr, "kv", "scan").out) {
+		for line := range strings.Lines(miructl(t, "", c.pd.addr, "kv", "scan", "--strings-only").out) {
 			values = append(values, strings.Fields(line)[1])
 		}
 		if holds := strings.Join(values, " "); holds != step.holds {
 			t.Fatalf("after %s the cluster holds %q", step.flags, holds)
 		}
 	}
-	c.expect("kv scan --format jsonl", 0, "unix-ms:4611686018427387904")
-	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "key of type hash\tcart\n" {
+	c.expect("kv get cart", 0, "f\tv\n")
+	c.expect("kv scan --strings-only --format jsonl", 0, "unix-ms:4611686018427387904")
+	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "set with a field or member over 64 KiB\twide\n" {
 		t.Errorf("the list of omissions is %q", list)
 	}
 }

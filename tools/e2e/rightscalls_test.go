@@ -104,6 +104,14 @@ const firstKey = "shop/first"
 
 func errorOf[T any](_ T, err error) error { return err }
 
+// onAString ignores the refusal of a call that has the rights, and then finds no collection.
+func onAString(err error) error {
+	if err != nil && (kvpb.DetailOf(err).GetWrongType() || strings.Contains(err.Error(), "WRONGTYPE")) {
+		return nil
+	}
+	return err
+}
+
 func firstMessage[T any](stream grpc.ServerStreamingClient[T], err error) error {
 	if err != nil {
 		return err
@@ -122,6 +130,9 @@ func (c *connections) grpcCalls() (calls []guardedCall) {
 	add("BatchGet", "r", func(k []byte) error {
 		return errorOf(kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: [][]byte{first, k}}))
 	})
+	add("Dump", "r", func(k []byte) error { return onAString(errorOf(kv.Dump(ctx, &kvpb.DumpRequest{Key: k}))) })
+	piece := &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_STREAM, Last: true}
+	add("Load", "w", func(k []byte) error { return errorOf(kv.Load(ctx, &kvpb.LoadRequest{Key: k, Piece: piece})) })
 	add("Scan", "r", func(k []byte) error { return firstMessage(kv.Scan(ctx, &kvpb.ScanRequest{Prefix: k})) })
 	add("Watch", "r", func(k []byte) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -171,6 +182,10 @@ func (c *connections) calls() []guardedCall {
 	add("redis", "r", c.commands, "WATCH $key; UNWATCH", "EVAL_RO return(redis.call('get',KEYS[1])) 1 $key", "EVAL return(redis.call('get','$key')) 0")
 	add("redis", "w", c.commands, "MULTI; SET $key 2; EXEC", "EVAL return(redis.call('set',KEYS[1],2)) 1 $key")
 	add("redis", "rw", c.commands, "MULTI; SET $key 2; GET $key; EXEC")
+	onCollection := func(lines string) error { return onAString(c.commands(lines)) }
+	add("redis", "r", onCollection, "HGETALL $key", "SUNION $first $key")
+	add("redis", "w", onCollection, "LPUSH $key 2")
+	add("redis", "rw", onCollection, "ZPOPMIN $key", "EVAL return(redis.call('lpop','$key')) 0")
 	add("redis", "r", c.trySubscribe, "SUBSCRIBE $key", "PSUBSCRIBE $key*", "SSUBSCRIBE $key")
 	add("redis", "w", c.commands, "PUBLISH $key 2", "SPUBLISH $key 2", "MULTI; SET $first 2; PUBLISH $key 2; EXEC", "EVAL return(redis.call('publish','$key',2)) 0")
 	return calls

@@ -76,6 +76,11 @@ func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
 	c, backup := startCluster(t, 1, 1, fewReplicas), filepath.Join(t.TempDir(), "backup")
 	c.ctl("backup", "create", backup)
 	needed := c.formats(backup)
+	c.writeCollections("first") // a backup has the lowest format that fits
+	c.ctl("backup", "create", backup+"2")
+	needed = append(needed, c.formats(backup+"2")...)
+	slices.Sort(needed)
+	needed = slices.Compact(needed)
 	for level := range c.featureLevel().Newest {
 		needed = append(needed, fmt.Sprint("feature level ", level+1))
 	}

@@ -124,6 +124,9 @@ func (c *cluster) writeLaterSamples(round string) {
 	if level >= 6 {
 		c.writeOverShards(kv, round)
 	}
+	if level >= 7 {
+		c.writeCollections(round)
+	}
 }
 
 // writeOverShards takes both branches of a transaction over enough tags to reach several shards.
