@@ -8,7 +8,7 @@ import { Queue, Worker } from "bullmq";
 
 const inFlight = 64;
 // A producer without an end stays this close to the workers, so that they finish soon after it.
-const maxBacklog = 500;
+const maxBacklog = 1000;
 
 const [mode, name, jobsText, ...ports] = process.argv.slice(2);
 const jobs = Number(jobsText);
@@ -37,7 +37,7 @@ let lastProgress = 0;
 
 async function produce(): Promise<void> {
   while (jobs > 0 ? begun < jobs : !inputEnded) {
-    if (jobs === 0 && begun - completed > maxBacklog) await sleep(10);
+    if (jobs === 0 && begun - completed > maxBacklog) await sleep(200);
     else await add(begun++);
   }
 }
