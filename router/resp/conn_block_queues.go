@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,10 @@ const waitPause = 200 * time.Millisecond
 //
 //   - If that waiter finds nothing, the others would not either, so the queue waits again.
 //   - If it leaves, served or not, the queue is due again and the next waiter gets the turn.
+//
+// A try pops from the first key that has an element, which may not be the key whose turn has come.
+// So the waiter first yields to those ahead of it in the queues of its earlier keys, until one of
+// them finds nothing. It only yields to waiters that joined before it, so there is no cycle.
 //
 // No write is missed, because of two orders. A waiter joins before its first try, so a Wait that
 // ends during the try gives it a turn. And a key's version is always one that the key had before the
@@ -54,6 +59,10 @@ type waitQueue struct {
 	places list.List
 	due    bool   // the key may have changed since the last turn began
 	turn   *place // nil unless a waiter has it
+
+	begun     int64           // how many turns have begun a try
+	lastEmpty int64           // the number of the last of those tries that found nothing
+	yielding  map[*place]bool // woken when that changes
 }
 
 // waiter is a blocked command. It has one try in flight, for all the turns that it had when the try began.
@@ -68,7 +77,8 @@ type place struct {
 	nth     int // of the command's keys
 	queue   *waitQueue
 	element *list.Element
-	trying  bool // the try in flight uses the queue's turn
+	trying  bool  // the try in flight uses the queue's turn
+	awaits  int64 // the number of the queue's try to which it yields, or 0
 }
 
 func (w *waiter) wake() {
@@ -103,22 +113,50 @@ func (t *waitQueues) queue(name []byte, id queueID) *waitQueue {
 		t.keys[string(name)] = k
 	}
 	if k.queues[id] == nil {
-		k.queues[id] = &waitQueue{key: k, id: id}
+		k.queues[id] = &waitQueue{key: k, id: id, yielding: map[*place]bool{}}
 	}
 	return k.queues[id]
 }
 
-// begin starts a try, and returns the positions of the keys whose turn the waiter has.
+// begin starts a try, and returns the positions of the keys whose turn the waiter has. It
+// returns nil if the waiter has none or must yield; it is then woken again.
 func (t *waitQueues) begin(w *waiter) (turns []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if w.yield() {
+		return nil
+	}
 	for _, p := range w.places {
-		if p.queue.turn == p {
-			p.trying, p.queue.due = true, false
+		p.awaits = 0
+		if q := p.queue; q.turn == p {
+			p.trying, q.due = true, false
+			q.begun++
 			turns = append(turns, p.nth)
 		}
 	}
 	return turns
+}
+
+// yield makes the queues of the keys before the waiter's last turn due, if others are ahead in them.
+// It reports whether one of those may still find an element.
+func (w *waiter) yield() (waits bool) {
+	beforeTurn := false
+	for _, p := range slices.Backward(w.places) {
+		q := p.queue
+		beforeTurn = beforeTurn || q.turn == p
+		if !beforeTurn || q.places.Front() == p.element {
+			continue
+		}
+		if p.awaits == 0 {
+			p.awaits, q.due = q.begun+1, true
+			q.offerTurn()
+		}
+		if q.lastEmpty < p.awaits {
+			q.yielding[p] = true
+			waits = true
+		}
+	}
+	return waits
 }
 
 // foundNothing ends a try. versions are those that it saw, one for each key, or nil if they are unknown.
@@ -129,6 +167,7 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 		q, k := p.queue, p.queue.key
 		if p.trying {
 			p.trying, q.turn = false, nil
+			q.releaseYielding()
 			q.offerTurn()
 		}
 		if q.turn != nil || k.cancel != nil {
@@ -146,6 +185,15 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	for _, start := range starts {
 		start()
 	}
+}
+
+// releaseYielding follows a try that has found nothing.
+func (q *waitQueue) releaseYielding() {
+	q.lastEmpty = q.begun
+	for p := range q.yielding {
+		p.waiter.wake()
+	}
+	clear(q.yielding)
 }
 
 func (q *waitQueue) offerTurn() {
@@ -192,6 +240,7 @@ func (t *waitQueues) leave(w *waiter) {
 	for _, p := range w.places {
 		q, k := p.queue, p.queue.key
 		q.places.Remove(p.element)
+		delete(q.yielding, p)
 		if q.turn == p {
 			q.turn, q.due = nil, true
 		}

@@ -76,6 +76,33 @@ func TestTwoKeysThatWakeTogetherGiveOneElement(t *testing.T) {
 	expectPushes(t, next, "*2 b 2")
 }
 
+func TestAClientWokenByOneKeyOvertakesNoneOnAnother(t *testing.T) {
+	for _, test := range []struct{ pushes, replies, later string }{
+		{"rpush a 1; rpush b 2", ":1 :1", "*2 b 2"},
+		{"rpush a 1 3; rpush b 2", ":2 :1", "*2 a 3"}, // its first key still comes first
+	} {
+		s := newBlockScene(t, nil)
+		earlier, later := s.block("blpop a 0"), s.block("blpop a b 0")
+		s.settle(2)
+		s.until("each key has its Wait", func() bool { return s.store.countWaits() == 2 })
+		exchange(t, dialNew(t, s.store.fakeStore, nil), test.pushes, test.replies) // this ends no Wait
+		s.store.endWaits(func(w *heldWait) (end, changed bool, version uint64) {
+			return w.key == "b", true, s.store.version(w.key)
+		})
+		expectPushes(t, later, test.later)
+		expectPushes(t, earlier, "*2 a 1")
+	}
+}
+
+func TestAClientYieldsOnlyUntilAnEarlierOneFindsNothing(t *testing.T) {
+	s := newBlockScene(t, nil)
+	earlier, later := s.block("blpop a 0"), s.block("blpop a b 0")
+	s.do("rpush b 2", ":1")
+	expectPushes(t, later, "*2 b 2")
+	s.do("rpush a 1", ":1")
+	expectPushes(t, earlier, "*2 a 1")
+}
+
 func TestAnUnknownOutcomeEndsTheCommand(t *testing.T) {
 	s := newBlockScene(t, nil)
 	c := s.block("blpop q 0")
