@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"bufio"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -59,4 +60,23 @@ func inScript(group []Step) []Step {
 		s.Args = append(append(s.Args, strconv.Itoa(len(inner.Args))), inner.Args...)
 	}
 	return []Step{s}
+}
+
+// Succeeded returns the commands of a step to which its answer gives no error.
+func (s Step) Succeeded(answer string) (commands [][]string) {
+	if strings.HasPrefix(answer, "-") || answer == "+QUEUED\r\n" {
+		return nil
+	}
+	if s.Inner == nil {
+		return [][]string{s.Args}
+	}
+	_, replies, _ := strings.Cut(answer, "\r\n")
+	rest := bufio.NewReader(strings.NewReader(replies))
+	for _, inner := range s.Inner {
+		var reply []byte
+		if readAnswer(rest, &reply) == nil {
+			commands = append(commands, inner.Succeeded(string(reply))...)
+		}
+	}
+	return commands
 }

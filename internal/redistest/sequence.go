@@ -220,17 +220,20 @@ func unknown(r *rand.Rand) []string {
 		one(r, []string{"bogus", "BOG\nUS"}), one(r, values), one(r, values))
 }
 
-// Run carries a sequence out on both servers and stops at the first difference.
-func Run(t testing.TB, theirs, ours *Conn, steps []Step) {
+// Run carries a sequence out on both servers and stops at the first difference. It returns our answers.
+func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 	t.Helper()
 	for n, s := range steps {
-		if diff := s.differ(theirs.Do(s.Args...), ours.Do(s.Args...)); diff != "" {
+		want, got := theirs.Do(s.Args...), ours.Do(s.Args...)
+		if diff := s.differ(want, got); diff != "" {
 			t.Fatalf("step %d, %q: %s\nafter %s", n, s.Args, diff, history(steps[:n]))
 		}
+		answers = append(answers, got)
 		if s.Pause {
 			time.Sleep(pause) // what expires is not announced
 		}
 	}
+	return answers
 }
 
 // pause is longer than the TTLs that brief sets.

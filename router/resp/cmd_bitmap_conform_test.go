@@ -2,9 +2,9 @@ package resp_test
 
 import "testing"
 
-func TestBitmapCommandsMatchRedis(t *testing.T) {
+func bitmapGenerator() generator {
 	keys := []string{"b1", "b2", "{t}b"}
-	matchRedis(t, keys, formsOf(`set K VALUE; set K VALUE; get K; hset K f v; del K
+	return generator{keys, formsOf(`set K VALUE; set K VALUE; get K; hset K f v; del K; getbit K OFFSET; setbit K OFFSET BIT
 		bitcount K; bitcount K AT; bitcount K AT AT; bitcount K AT AT UNIT; bitcount K AT AT UNIT
 		bitpos K BIT; bitpos K BIT AT; bitpos K BIT AT AT; bitpos K BIT AT AT UNIT; bitpos K BIT AT AT UNIT
 		bitcount K x 1; bitcount K 0 x; bitpos K BIT x; bitpos K 1 0 x; bitpos K 1 0 1 bit other
@@ -22,7 +22,7 @@ func TestBitmapCommandsMatchRedis(t *testing.T) {
 			"TYPE":     {"u1", "i1", "u4", "i5", "u8", "i8", "u16", "i32", "u50"},
 			"OFFSET":   {"0", "3", "8", "21", "100", "#0", "#2"},
 			"N":        {"0", "1", "-1", "7", "100", "-129", "255", "70000", "-5000000000"},
-		}))
+		})}
 }
 
 // Lua cannot hold these numbers, so the random sequences leave them out.

@@ -2,41 +2,14 @@ package resp_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 )
 
-// formsOf draws one of the commands in forms, which semicolons or lines separate. A word that is a key of
-// choices is replaced by one of its own choices, and one that also ends in "..." by one to four of them.
-// Two single quotes are the empty string.
-func formsOf(forms string, choices map[string][]string) func(*rand.Rand) []string {
-	all := strings.FieldsFunc(forms, func(c rune) bool { return c == ';' || c == '\n' })
-	var expand func(r *rand.Rand, form string) []string
-	expand = func(r *rand.Rand, form string) (args []string) {
-		for word := range strings.FieldsSeq(form) {
-			name, repeated := strings.CutSuffix(word, "...")
-			from, times := choices[name], 1
-			if from == nil {
-				args = append(args, strings.ReplaceAll(word, "''", ""))
-				continue
-			}
-			if repeated {
-				times += r.IntN(4)
-			}
-			for range times {
-				args = append(args, expand(r, from[r.IntN(len(from))])...)
-			}
-		}
-		return args
-	}
-	return func(r *rand.Rand) []string { return expand(r, all[r.IntN(len(all))]) }
-}
-
 // Replies that are random are compared where the count leaves no choice.
-func TestHashCommandsMatchRedis(t *testing.T) {
+func hashGenerator() generator {
 	keys := []string{"h1", "h2", "{t}h"}
-	matchRedis(t, keys, formsOf(`hset K PAIR...; hset K PAIR...; hset K PAIR...; hmset K PAIR...; hset K PAIR F; hmset K F
+	return generator{keys, formsOf(`hset K PAIR...; hset K PAIR...; hset K PAIR...; hmset K PAIR...; hset K PAIR F; hmset K F
 		hsetnx K PAIR; hdel K F...; hget K F; hmget K F...; hexists K F; hstrlen K F; hlen K; hkeys K; hvals K; hgetall K
 		hincrby K F V; hincrby K F V; hincrbyfloat K F V; hincrbyfloat K F V
 		hrandfield K COUNT; hrandfield K COUNT WITHVALUES; hrandfield K 1 other; hrandfield nokey; hrandfield nokey -3
@@ -46,7 +19,7 @@ func TestHashCommandsMatchRedis(t *testing.T) {
 		"V":      {"1", "-7", "12", "0.5", "2.5e2", "007", "word", "''", "nan"},
 		"COUNT":  {"0", "100", "x"},
 		"OPTION": {"match a*", "MATCH ?", "count 1", "count 0", "count x", "other 1"},
-	}))
+	})}
 }
 
 func TestHashIncrementsStayInRange(t *testing.T) {

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 )
 
-func TestHyperLogLogCommandsMatchRedis(t *testing.T) {
+func hyperLogLogGenerator() generator {
 	keys := []string{"p1", "p2", "{t}p"}
-	matchRedis(t, keys, formsOf("pfadd K; pfadd K E...; pfadd K E...; pfcount K; pfcount K...; pfmerge K...; sadd K E", map[string][]string{
+	return generator{keys, formsOf("pfadd K; pfadd K E...; pfadd K E...; pfcount K; pfcount K...; pfmerge K...; sadd K E", map[string][]string{
 		"K": keys, "E": append(strings.Fields(numbered("element:", 30)), "''"),
-	}))
+	})}
 }
 
 // The sizes cover the sparse encoding, the change to the dense one, and full registers.

@@ -30,7 +30,7 @@ func serverCommands() []command {
 			group: "server", since: "2.6.0", complexity: "O(1)", summary: "Get the router's time", local: runTime,
 		},
 		{
-			name: "wait", arity: 3, flags: "noscript", categories: "connection", tips: "request_policy:all_shards response_policy:agg_min",
+			name: "wait", arity: 3, categories: "connection", tips: "request_policy:all_shards response_policy:agg_min",
 			group: "generic", since: "3.0.0", complexity: "O(1)", summary: "Get the number of replicas guaranteed to hold acknowledged writes", local: runWait,
 		},
 	}

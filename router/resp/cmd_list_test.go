@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func TestListCommandsMatchRedis(t *testing.T) {
+func listGenerator() generator {
 	keys := []string{"l1", "l2", "l3", "{t}l"}
-	matchRedis(t, keys, formsOf(`lpush K V...; rpush K V...; lpush K V... V...; rpush K V... V...; lpushx K V...; rpushx K V...
+	return generator{keys, formsOf(`lpush K V...; rpush K V...; lpush K V... V...; rpush K V... V...; lpushx K V...; rpushx K V...
 		lpop K; rpop K; lpop K N; rpop K N; lpop K 1 2; llen K; lrange K I I; lrange K 0 -1; ltrim K I I; lindex K I; lset K I V
 		linsert K WHERE V V; lrem K I V; lpos K V; lpos K V OPTION...; lmove K K END END; rpoplpush K K
 		lmpop SOME END; lmpop SOME END COUNT; blpop K T; brpop K T; blpop K... T; brpop K... T
@@ -23,7 +23,7 @@ func TestListCommandsMatchRedis(t *testing.T) {
 		"OPTION": {"rank I", "RANK 2", "rank -1", "count N", "count 0", "maxlen N", "rank", "other 1"},
 		"COUNT":  {"count N", "COUNT 2", "count 2", "count", "count 1 count 1"},
 		"T":      {"0.001", "0.001", "0.001", "0.001", "-1", "x"},
-	}))
+	})}
 }
 
 func TestAMoveWithinAListKeepsItsExpiry(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-func TestSetCommandsMatchRedis(t *testing.T) {
+func setGenerator() generator {
 	keys := []string{"s1", "s2", "s3", "{t}s"}
-	matchRedis(t, keys, formsOf(`sadd K M...; sadd K M...; sadd K M... M...; sadd K M... M...; srem K M...; smove K K M; smove K K M
+	return generator{keys, formsOf(`sadd K M...; sadd K M...; sadd K M... M...; sadd K M... M...; srem K M...; smove K K M; smove K K M
 		sismember K M; smismember K M...; scard K; smembers K; sscan K 0; sscan K 0 OPTION; sscan K x
 		spop K COUNT; spop K -1; spop K 1 2; spop nokey; srandmember K COUNT; srandmember nokey; srandmember nokey -2
 		sinter K...; sunion K...; sdiff K...; sinterstore K K...; sunionstore K K...; sdiffstore K K...
@@ -20,7 +20,7 @@ func TestSetCommandsMatchRedis(t *testing.T) {
 		"N":      {"0", "1", "2", "3", "-1", "x"},
 		"COUNT":  {"0", "100", "x"},
 		"OPTION": {"match ?", "count 100", "count 0", "other 1"},
-	}))
+	})}
 }
 
 func TestSetAlgebraReadsLittleOfALargeSet(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 )
 
 // Redis leaves two orders open, which are not drawn: ties under BY with ALPHA, and a set that is not sorted.
-func TestSortMatchesRedis(t *testing.T) {
+func sortGenerator() generator {
 	keys := []string{"list", "set", "zset", "out", "w1", "w2", "w3"}
-	matchRedis(t, keys, formsOf(`rpush list E...; sadd set E...; zadd zset N E N E; set W E; hset W f E; del W; lrange out 0 -1
+	return generator{keys, formsOf(`rpush list E...; sadd set E...; zadd zset N E N E; set W E; hset W f E; del W; lrange out 0 -1
 		sort K; sort K OPTION...; sort K OPTION... ALPHA; sort K OPTION... store out; sort_ro K OPTION...; sort_ro K store out
 		sort K BY OPTION...; sort K BY OPTION... store out; sort K by nosort OPTION... store out; sort nokey by nosort
 		sort K limit x 1; sort K limit 1; sort K by; sort K other`, map[string][]string{
@@ -21,7 +21,7 @@ func TestSortMatchesRedis(t *testing.T) {
 		"N":      {"0", "1", "2", "5", "-1"},
 		"BY":     {"by w*", "by w*->f", "by w*->", "by none*"},
 		"OPTION": {"asc", "DESC", "limit N N", "get #", "get w*", "get w*->f", "get w", "get *"},
-	}))
+	})}
 }
 
 func TestSortKeepsTheOrderOfItsInputWhereNothingElseDecides(t *testing.T) {

@@ -91,9 +91,9 @@ func (d *streamDrawer) fill(r *rand.Rand, word string) string {
 	return word
 }
 
-func TestStreamsMatchRedis(t *testing.T) {
+func streamGenerator() generator {
 	d := &streamDrawer{forms: regexp.MustCompile(`\||\n`).Split(strings.TrimSpace(streamForms), -1)}
-	matchRedis(t, []string{"{s}t", "u", "u", "v"}, d.draw)
+	return generator{[]string{"{s}t", "u", "u", "v"}, d.draw}
 }
 
 func TestBadStreamArgumentsMatchRedis(t *testing.T) {

@@ -38,34 +38,34 @@ var sortedSetWords = map[string][]string{
 const addMembers = "zadd K PAIR...; zadd K PAIR... PAIR...; zadd K PAIR... PAIR...; zrange K 0 -1 withscores\n"
 
 // Replies that are random are compared where the count leaves no choice.
-func TestSortedSetCommandsMatchRedis(t *testing.T) {
-	matchRedis(t, sortedSetKeys, formsOf(addMembers+`zadd K CONDITION PAIR; zadd K CONDITION... PAIR...; zadd K PAIR BAD M; zadd K PAIR 1
+func sortedSetGenerator() generator {
+	return generator{sortedSetKeys, formsOf(addMembers+`zadd K CONDITION PAIR; zadd K CONDITION... PAIR...; zadd K PAIR BAD M; zadd K PAIR 1
 		zincrby K PAIR; zincrby K BAD M; zrem K M...; zcard K; zscore K M; zmscore K M...; zrank K M; zrevrank K M
 		zrandmember nokey; zrandmember nokey -2; zrandmember K 0; zrandmember K 100; zrandmember K 100 WITHSCORES; zrandmember K 1 other
 		zscan K 0; zscan K 0 SCAN; zscan K x; zpopmin K; zpopmax K; zpopmin K N; zpopmax K N; zpopmin K 1 2
-		zmpop SOME END; zmpop SOME END COUNT; bzpopmin K T; bzpopmax K T; bzpopmin K... T; bzpopmax K... T; bzmpop T SOME END COUNT`, sortedSetWords))
+		zmpop SOME END; zmpop SOME END COUNT; bzpopmin K T; bzpopmax K T; bzpopmin K... T; bzpopmax K... T; bzmpop T SOME END COUNT`, sortedSetWords)}
 }
 
-func TestRangesOfSortedSetsMatchRedis(t *testing.T) {
-	matchRedis(t, sortedSetKeys, formsOf(addMembers+`zcount K S S; zrange K I I; zrange K I I RANGE...; zrevrange K I I; zrevrange K I I RANGE
+func scoreRangeGenerator() generator {
+	return generator{sortedSetKeys, formsOf(addMembers+`zcount K S S; zrange K I I; zrange K I I RANGE...; zrevrange K I I; zrevrange K I I RANGE
 		zrange K S S byscore RANGE; zrange K S S byscore rev LIMIT withscores; zrangebyscore K S S; zrangebyscore K S S RANGE...
 		zrevrangebyscore K S S; zrevrangebyscore K S S RANGE; zremrangebyrank K I I; zremrangebyscore K S S
-		zrangestore K K I I; zrangestore K K I I RANGE; zrangestore K K S S byscore RANGE`, sortedSetWords))
+		zrangestore K K I I; zrangestore K K I I RANGE; zrangestore K K S S byscore RANGE`, sortedSetWords)}
 }
 
 // Redis specifies these only for members with one score.
-func TestRangesOfMembersMatchRedis(t *testing.T) {
-	matchRedis(t, sortedSetKeys, formsOf(`zadd K 7 M 7 M 7 M; zadd K 7 M 7 M 7 M 7 M; zlexcount K L L; zremrangebylex K L L
+func memberRangeGenerator() generator {
+	return generator{sortedSetKeys, formsOf(`zadd K 7 M 7 M 7 M; zadd K 7 M 7 M 7 M 7 M; zlexcount K L L; zremrangebylex K L L
 		zrangebylex K L L; zrangebylex K L L RANGE; zrevrangebylex K L L; zrevrangebylex K L L LIMIT
-		zrange K L L bylex; zrange K L L bylex RANGE...; zrangestore K K L L bylex RANGE`, sortedSetWords))
+		zrange K L L bylex; zrange K L L bylex RANGE...; zrangestore K K L L bylex RANGE`, sortedSetWords)}
 }
 
-func TestAlgebraOfSortedSetsMatchesRedis(t *testing.T) {
-	matchRedis(t, sortedSetKeys, formsOf(addMembers+`sadd K M... M...
+func sortedSetAlgebraGenerator() generator {
+	return generator{sortedSetKeys, formsOf(addMembers+`sadd K M... M...
 		zunion SOME withscores; zunion SOME COMBINE...; zunion 2 K K weights WEIGHT WEIGHT withscores; zunionstore K SOME; zunionstore K SOME COMBINE
 		zinter SOME withscores; zinter SOME COMBINE...; zinter 2 K K weights WEIGHT WEIGHT withscores; zinterstore K SOME; zinterstore K SOME COMBINE
 		zdiff SOME; zdiff SOME COMBINE; zdiffstore K SOME; zdiffstore K SOME COMBINE; zintercard SOME; zintercard SOME limit N; zintercard SOME COMBINE`,
-		sortedSetWords))
+		sortedSetWords)}
 }
 
 // Redis 7.0 lacks WITHSCORE, and writes 0.1 with 17 digits.

@@ -204,3 +204,11 @@ func TestAScriptNamesItsUnknownCommand(t *testing.T) {
 		}
 	}
 }
+
+// Redis 7.0 refuses it.
+func TestAScriptMayCallWait(t *testing.T) {
+	c := dialNew(t, newFakeStore(), nil)
+	if got, want := c.Do("eval", "return redis.call('wait', 1, 0)", "0"), c.Do("wait", "1", "0"); got != want || got[0] != ':' {
+		t.Errorf("%q in a script, %q outside", got, want)
+	}
+}

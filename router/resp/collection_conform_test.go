@@ -1,0 +1,139 @@
+package resp_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+)
+
+// generator draws random commands on a few keys.
+type generator struct {
+	keys []string
+	draw func(*rand.Rand) []string
+}
+
+var generators = map[string]func() generator{
+	"hashes": hashGenerator, "sets": setGenerator, "lists": listGenerator, "streams": streamGenerator,
+	"sorted sets": sortedSetGenerator, "algebra of sorted sets": sortedSetAlgebraGenerator,
+	"ranges of scores": scoreRangeGenerator, "ranges of members": memberRangeGenerator,
+	"bitmaps": bitmapGenerator, "HyperLogLog": hyperLogLogGenerator, "SORT": sortGenerator,
+}
+
+// The ACL categories of the commands that need a generator. SORT has those of its inputs.
+var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream", "bitmap", "hyperloglog"}
+
+// Scripts may call these since Redis 7.2.
+var notInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
+
+// Each sequence runs one by one, in transactions and in scripts. Every command of the table must
+// succeed in each of these ways, so a new one fails this test until a generator draws it.
+func TestCollectionsMatchRedis(t *testing.T) {
+	redis := redistest.Redis(t)
+	_, addr := serve(t, newFakeStore(), nil)
+	var notInScripts []string
+	if strings.Contains(redistest.Dial(t, redis).Do("command", "info", "blpop"), "noscript") {
+		notInScripts = notInScriptsOfRedis70
+	}
+	seeds := 4
+	if testing.Short() {
+		seeds = 2
+	}
+	compared, finished := comparedCommands{}, 0
+	for name, newGenerator := range generators {
+		t.Run(name, func(t *testing.T) {
+			g := newGenerator()
+			for seed := range uint64(seeds) {
+				theirs, ours := redistest.Dial(t, redis), redistest.Dial(t, addr)
+				proto := fmt.Sprint(2 + seed%2)
+				theirs.Do("hello", proto)
+				ours.Do("hello", proto)
+				steps := redistest.ThreeWays(seed, 400, g.keys, g.draw, notInScripts...)
+				compared.add(steps, redistest.Run(t, theirs, ours, steps))
+			}
+			finished++
+		})
+	}
+	if finished < len(generators) || testing.Short() {
+		return
+	}
+	for _, name := range collectionCommands(t, addr) {
+		for _, way := range []string{"plain", "exec", "eval"} {
+			exempt := strings.HasSuffix(name, "|help") || way == "eval" && slices.Contains(notInScripts, name)
+			if !exempt && !compared[[2]string{name, way}] {
+				t.Errorf("no generator has drawn a %s that succeeds (%s)", name, way)
+			}
+		}
+	}
+}
+
+// comparedCommands has the name and the way of each command that has succeeded.
+type comparedCommands map[[2]string]bool
+
+func (c comparedCommands) add(steps []redistest.Step, answers []string) {
+	for i, step := range steps {
+		way := "plain"
+		if step.Inner != nil {
+			way = step.Args[0]
+		}
+		for _, args := range step.Succeeded(answers[i]) {
+			c[[2]string{args[0], way}] = true
+			if len(args) > 1 { // it may be a subcommand
+				c[[2]string{args[0] + "|" + args[1], way}] = true
+			}
+		}
+	}
+}
+
+// TestCommandOutputMatchesRedis compares their arity, flags and keys.
+func TestEveryCollectionCommandOfRedisIsServed(t *testing.T) {
+	_, addr := serve(t, newFakeStore(), nil)
+	served := collectionCommands(t, addr)
+	for _, name := range collectionCommands(t, redistest.Redis(t)) {
+		if !slices.Contains(served, name) && name != "pfdebug" && name != "pfselftest" { // those test Redis itself
+			t.Errorf("%s is not served", name)
+		}
+	}
+}
+
+func collectionCommands(t *testing.T, addr string) (names []string) {
+	t.Helper()
+	c := client(t, addr, 2)
+	for _, category := range collectionCategories {
+		found, err := c.Do(t.Context(), "command", "list", "filterby", "aclcat", category).StringSlice()
+		if err != nil || len(found) == 0 {
+			t.Fatalf("the commands of %s: %v, %v", category, found, err)
+		}
+		names = append(names, found...)
+	}
+	return names
+}
+
+// formsOf draws one of the commands in forms, which semicolons or lines separate. A word that is a key of
+// choices is replaced by one of its own choices, and one that also ends in "..." by one to four of them.
+// Two single quotes are the empty string.
+func formsOf(forms string, choices map[string][]string) func(*rand.Rand) []string {
+	all := strings.FieldsFunc(forms, func(c rune) bool { return c == ';' || c == '\n' })
+	var expand func(r *rand.Rand, form string) []string
+	expand = func(r *rand.Rand, form string) (args []string) {
+		for word := range strings.FieldsSeq(form) {
+			name, repeated := strings.CutSuffix(word, "...")
+			from, times := choices[name], 1
+			if from == nil {
+				args = append(args, strings.ReplaceAll(word, "''", ""))
+				continue
+			}
+			if repeated {
+				times += r.IntN(4)
+			}
+			for range times {
+				args = append(args, expand(r, from[r.IntN(len(from))])...)
+			}
+		}
+		return args
+	}
+	return func(r *rand.Rand) []string { return expand(r, all[r.IntN(len(all))]) }
+}
