@@ -2,8 +2,8 @@ package resp
 
 import (
 	"bytes"
-	"encoding/binary"
 	"container/list"
+	"encoding/binary"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/relaypb"

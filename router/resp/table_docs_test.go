@@ -11,7 +11,7 @@ import (
 const stringsAndGeneric = `append decr decrby get getdel getex getrange getset incr incrby incrbyfloat lcs mget mset msetnx
 	psetex set setex setnx setrange strlen substr
 	copy del dump exists expire expireat expiretime keys migrate move object persist pexpire pexpireat pexpiretime pttl
-	randomkey rename renamenx restore scan sort sort_ro touch ttl type unlink wait`
+	randomkey rename renamenx restore scan sort sort_ro touch ttl type unlink wait waitaof`
 
 // The test reads docs/reference/redis.md.
 func TestDocsMatchTheCommandTable(t *testing.T) {
