@@ -52,7 +52,7 @@ func (q *queues) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (
 		err = c.expect(ctx, "the calls do not resume", workers.finish)
 	}
 	if err == nil {
-		err = c.expect(ctx, "blocked consumers do not empty a queue", workers.drained)
+		err = workers.awaitDrained(ctx)
 	}
 	workers.stopCalls()
 	if err := cmp.Or(workers.violation(), err); err != nil {

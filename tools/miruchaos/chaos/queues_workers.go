@@ -137,7 +137,7 @@ func (g *workerGroup) note(r *rand.Rand, err error) {
 // produce pushes one element, or now and then a burst unless the consumers lag.
 func (g *workerGroup) produce(ctx context.Context, r *rand.Rand, q *queue, router int) error {
 	count := 1
-	if so := q.verdict.Counts(); r.IntN(12) == 0 && so.Pushed-so.Taken < burstElements {
+	if r.IntN(12) == 0 && q.verdict.Backlog() < burstElements {
 		count = burstElements
 	}
 	var elements []protocols.Element
@@ -266,18 +266,30 @@ func (g *workerGroup) finish(context.Context) error {
 	return fmt.Errorf("%d workers have not succeeded", left)
 }
 
-// drained returns an error while an element waits.
-func (g *workerGroup) drained(ctx context.Context) error {
-	if err := g.violation(); err != nil {
-		return fatal{err}
-	}
+// awaitDrained waits until no element waits. A slow machine gets more time with each that is taken.
+func (g *workerGroup) awaitDrained(ctx context.Context) error {
 	for _, q := range g.queues {
-		contents, err := g.contents(ctx, q)
-		if err != nil {
-			return err
-		}
-		if len(contents.Waiting) > 0 {
-			return fmt.Errorf("%d elements wait for %s", len(contents.Waiting), q.Name)
+		for empty := false; !empty; {
+			taken := q.verdict.Counts().Taken
+			err := g.cluster.expect(ctx, "the consumers of "+q.Name+" take nothing", func(ctx context.Context) error {
+				if err := g.violation(); err != nil {
+					return fatal{err}
+				}
+				if q.verdict.Counts().Taken > taken {
+					return nil
+				}
+				contents, err := g.contents(ctx, q)
+				if err != nil {
+					return err
+				}
+				if empty = len(contents.Waiting) == 0; !empty {
+					return fmt.Errorf("%d elements wait", len(contents.Waiting))
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -123,6 +123,17 @@ func TestEndToEndTheBankKeepsItsSum(t *testing.T) {
 	expectSuccess(t, code, said)
 }
 
+// The short form of make queues.
+func TestEndToEndEachElementOfAQueueComesOutOnce(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	code, out, said := miruchaos(t.Context(), "--bin", bin, "--queues", "--shards=4", "--in-order", "--faults=router,kill", "--rounds=2")
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
 func expectSuccess(t *testing.T, code int, said string) {
 	t.Helper()
 	switch {

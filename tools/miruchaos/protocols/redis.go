@@ -101,7 +101,7 @@ func surelyNotDone(err error) bool {
 	}
 	word, _, _ := strings.Cut(answer.Error(), " ")
 	switch word {
-	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "CROSSSLOT":
+	case "TRYAGAIN", "CLUSTERDOWN", "LOADING", "CROSSSLOT", "EXECABORT":
 		return true
 	}
 	return false

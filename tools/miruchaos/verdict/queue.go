@@ -170,6 +170,18 @@ func (q *Queue) Counts() QueueCounts {
 	return q.counts
 }
 
+// Backlog is the number of elements that may have been pushed, and have not come out.
+func (q *Queue) Backlog() (elements int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, e := range q.inOrder {
+		if e.push != refused && !e.taken {
+			elements++
+		}
+	}
+	return elements
+}
+
 // Check takes the contents of the queue at one moment after the last call, and returns the first
 // violation.
 func (q *Queue) Check(waiting, held []string) error {
