@@ -107,7 +107,7 @@ func (k *callCheck) stepsOf(c *bankCall) []*step {
 	}
 	known := c.outcome == answered && !c.excused
 	switch {
-	case c.outcome == refused || known && !(c.answer.Succeeded && c.answer.Applied):
+	case c.outcome == refused || known && (!c.answer.Succeeded || !c.answer.Applied):
 		if tookEffect {
 			k.fail("%v took effect, and was refused or answered with %v", c, c.answer)
 		}
@@ -142,7 +142,7 @@ func (k *callCheck) checkRollback(c *bankCall) {
 	}
 	op, answer := c.txn.ThenOps[c.answer.FailedOp], write.FromTxn(c.answer.Answers[c.answer.FailedOp])
 	reply, _ := write.ReplyOf(answer) // a put has none
-	isError := len(reply) > 0 && collection.Reply(reply).Decode().Kind == collection.KindError
+	isError := len(reply) > 0 && reply.Decode().Kind == collection.KindError
 	mayFail := op.GetWrite().GetPut().GetCondition() != nil || op.GetWrite().GetExpire() != nil
 	if !mayFail && (isQueue(keyOf(op)) || !isError) {
 		k.fail("%v was rolled back for no reason: %v", c, answer)
