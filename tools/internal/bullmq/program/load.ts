@@ -58,7 +58,9 @@ async function add(n: number): Promise<void> {
 }
 
 function newWorker(port: string): Worker<number, number> {
-  const options = { ...at(port), concurrency: Math.ceil(inFlight / ports.length), autorun: false };
+  // By default, a job whose lock expires twice fails without running, as it can on an overloaded machine.
+  const maxStalledCount = 100;
+  const options = { ...at(port), concurrency: Math.ceil(inFlight / ports.length), autorun: false, maxStalledCount };
   const worker = new Worker<number, number>(
     name,
     async (job) => {
