@@ -212,14 +212,12 @@ func txnRequest(key []byte, txn *kvpb.TxnRequest) keyRequest {
 
 func (x *execution) asJob(c *conn) ([]keyRequest, reply) {
 	keys, unchanged := x.keys, false
-	var scripts []*compiledScript
 	for _, s := range x.steps {
 		if s.script != nil {
 			keys = append(keys, s.script.keys...)
-			scripts = append(scripts, s.script.script)
 		}
 	}
-	return c.planJob(keys, scripts, func(j *job) (err error) {
+	return c.planJob(keys, x.steps, func(j *job) (err error) {
 		unchanged, err = j.tx.Holds(x.watched)
 		if !unchanged {
 			return err

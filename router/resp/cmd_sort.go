@@ -42,7 +42,10 @@ func planSort(mayStore bool) planFunc {
 		if errText != "" {
 			return fails(errText)
 		}
-		return p.compose(args[1:2], s.store, s.run)
+		first := len(p.requests)
+		r := p.compose(args[1:2], s.store, s.run)
+		p.requests[first].derivesKeys = s.by.star || slices.ContainsFunc(s.gets, func(get sortPattern) bool { return get.star })
+		return r
 	}
 }
 

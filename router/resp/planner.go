@@ -44,6 +44,7 @@ type keyRequest struct {
 	showsPrevious bool           // the reply includes that record
 	wholeTag      bool           // a transaction or job, which is ordered by tags; see tagOrder
 	anyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
+	derivesKeys   bool           // derive may use keys that its command does not name
 	group         *keyGroup      // if set, it takes effect together with the other requests of its command
 	job           *job           // instead of a request
 	known         *kvpb.Response // the response, if no store is needed to know it

@@ -43,7 +43,7 @@ func runEval(c *conn, cmd *command, q request) {
 	if c.batch.tags.trying == call.script {
 		c.executeBatch() // its first call shows whether the others may run concurrently
 	}
-	requests, r := c.planJob(call.keys, []*compiledScript{call.script}, call.run, call.reply)
+	requests, r := c.planJob(call.keys, []step{{script: call}}, call.run, call.reply)
 	c.add(requests, r, q.bytes)
 }
 

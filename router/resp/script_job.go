@@ -53,18 +53,17 @@ type job struct {
 	err      error
 }
 
-// planJob plans a job. Its body may run several times; committed runs once, after the commit.
-func (c *conn) planJob(keys [][]byte, scripts []*compiledScript, body func(*job) error, committed reply) ([]keyRequest, reply) {
+// planJob plans a job whose body runs these steps. It may run several times; committed runs once, after the commit.
+func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, committed reply) ([]keyRequest, reply) {
 	j := &job{conn: c, user: c.caller.Name(), keys: keys, body: body}
 	if c.batch.observe != nil {
 		j.found = map[string]bool{}
 	}
 	_, j.oneHash = optimistic.HashOf(keys)
 	j.wide = !j.oneHash
-	if j.oneHash && len(scripts) > 0 { // other commands declare all their keys
-		j.submission.Enter = j.enter
-		for _, s := range scripts {
-			j.classify(s)
+	if j.oneHash {
+		for i := range steps {
+			j.classify(&steps[i])
 		}
 	}
 	req := keyRequest{job: j, wholeTag: true}
@@ -89,7 +88,7 @@ func (c *conn) planJob(keys [][]byte, scripts []*compiledScript, body func(*job)
 
 // stepAsJob plans a single command as a job.
 func (c *conn) stepAsJob(keys [][]byte, s step) ([]keyRequest, reply) {
-	return c.planJob(keys, nil, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
+	return c.planJob(keys, []step{s}, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
 }
 
 func (j *job) start(respond func(*kvpb.Response)) {

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/router/script"
@@ -24,11 +25,16 @@ const (
 	leavesHash
 )
 
-// classify decides whether a job that declares one hash is wide.
-func (j *job) classify(s *compiledScript) {
-	switch s.reach.Load() {
+// classify decides whether a step makes a job wide that declares one hash.
+func (j *job) classify(s *step) {
+	if s.script == nil {
+		j.wide = j.wide || slices.ContainsFunc(s.requests, func(req keyRequest) bool { return req.derivesKeys })
+		return
+	}
+	j.submission.Enter = j.enter
+	switch called := s.script.script; called.reach.Load() {
 	case untried:
-		j.wide, j.untried = true, s
+		j.wide, j.untried = true, called
 	case leavesHash:
 		j.wide = true
 	}
