@@ -1,9 +1,13 @@
 package resp
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -13,13 +17,14 @@ import (
 //
 // The function is a step of a job, whether the command came alone, in MULTI or from a script. So it
 // is atomic, may run several times, and must have no effect but through the composer. It may use
-// any key, because each call checks the rights that it needs.
+// any key, because each call checks the rights that it needs, and the time that it has taken.
 //
 // The function returns every error unchanged. A commandError undoes the writes of this command and
 // becomes its reply. Any other error ends the run of the job.
 type composer struct {
-	job  *job
-	name string // of the command
+	job   *job
+	name  string    // of the command
+	began time.Time // of the run
 	// used has the keys of the run that count towards quotas, and whether they were written.
 	used map[string]bool
 }
@@ -55,7 +60,7 @@ func (p *planner) compose(reads, writes [][]byte, f func(*composer) (collection.
 	}
 	standIn := p.requests[first+1]
 	p.requests[first] = keyRequest{request: standIn.request, key: standIn.key, derive: func(j *job) (*kvpb.Response, error) {
-		k.job = j
+		k.job, k.began = j, time.Now()
 		k.used = map[string]bool{}
 		response, err := k.execute(f)
 		j.unpaid += max(0, len(k.used)-len(reads)-len(writes))
@@ -165,6 +170,9 @@ func (k *composer) plan(add func(*planner)) (*kvpb.Response, error) {
 
 func (k *composer) do(req *keyRequest) (*kvpb.Response, error) {
 	j := k.job
+	if err := k.checkTime(); err != nil {
+		return nil, err
+	}
 	if errText := j.permit(k.name, *req); errText != "" {
 		return nil, commandError(errText)
 	}
@@ -182,4 +190,13 @@ func (k *composer) do(req *keyRequest) (*kvpb.Response, error) {
 	size := response.SizeVT()
 	j.moved += size
 	return response, k.hold(size)
+}
+
+// checkTime ends a run that has been canceled or takes too long. Nothing else bounds the work of a
+// command that repeats a large key, and its round waits for it.
+func (k *composer) checkTime() error {
+	if limit := k.job.conn.server.config.RunTime; time.Since(k.began) > limit {
+		return script.Error(fmt.Sprintf("ERR the command exceeded the time limit of %v; nothing was written: use fewer or smaller keys", limit))
+	}
+	return context.Cause(k.job.ctx)
 }

@@ -68,6 +68,8 @@ type Config struct {
 	SplitMulti bool
 	// MultiKey is how MSET, MGET, DEL and the like treat their keys. Default MultiKeyAtomic.
 	MultiKey string
+	// RunTime bounds one run of a script, or of a command with several keys. Default 5 s.
+	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
 	RetryTime time.Duration
 	// Version appears in INFO and HELLO.
@@ -83,6 +85,7 @@ func (c Config) withDefaults() Config {
 	c.MaxHeldBytes = cmp.Or(c.MaxHeldBytes, defaultMaxHeldBytes)
 	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
 	c.CommandTimeout = cmp.Or(c.CommandTimeout, 30*time.Second)
+	c.RunTime = cmp.Or(c.RunTime, script.DefaultTimeout)
 	c.RetryTime = cmp.Or(c.RetryTime, 5*time.Second)
 	c.MultiKey = cmp.Or(c.MultiKey, MultiKeyAtomic)
 	c.MaxCursors = cmp.Or(c.MaxCursors, 65_536)
@@ -196,7 +199,7 @@ func New(c Config) (*Server, error) {
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime,
 	})
-	s.engine = script.NewEngine(script.Config{Log: c.Log, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
+	s.engine = script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)
 	s.running.all = map[*runningScript]bool{}
 	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
