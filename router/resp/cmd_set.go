@@ -37,7 +37,7 @@ func setCommands() []command {
 }
 
 func planSPop(p *planner, args [][]byte) reply {
-	return planDraw(p, args, collection.SPop, func(arg []byte) (int64, string) { return parseAtLeast(arg, 0, errNotPositive) })
+	return planDraw(p, args, collection.SPop, parsePopCount)
 }
 
 func planSRandMember(p *planner, args [][]byte) reply {

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 const (
@@ -112,18 +110,14 @@ func (r *streamReader) parseOption(args [][]byte) (used int, errText string) {
 func (r *streamReader) plan(p *planner, _ [][]byte) reply {
 	if op, errText := r.op(0); len(r.keys) == 1 && errText == "" {
 		p.op(r.keys[0], op)
-		return onGroupOp(r.noGroup(0), func(w *writer, responses []*kvpb.Response) {
-			encoded, _ := write.ReplyOf(responses[0])
-			r.reply(w, encoded)
-		})
+		return onGroupOp(r.noGroup(0), onEncoded(r.reply))
 	}
 	var writes [][]byte
 	if r.grouped {
 		writes = r.keys
 	}
 	p.compose(r.keys, writes, r.readAll)
-	return onGroupOp("", func(w *writer, responses []*kvpb.Response) {
-		encoded, _ := write.ReplyOf(responses[0])
+	return onEncoded(func(w *writer, encoded collection.Reply) {
 		_, items := encoded.Next()
 		r.reply(w, items)
 	})

@@ -1,37 +1,35 @@
 package resp
 
-import (
-	"slices"
+import "github.com/miruvor/miruvor/shard/collection"
 
-	"github.com/miruvor/miruvor/shard/collection"
-)
-
-// popReply turns what a pop has returned into the reply of its command.
-type popReply func(key []byte, popped collection.Value) collection.Value
+// popReply writes the reply of a command whose pop has returned something.
+type popReply func(w *writer, key []byte, popped collection.Reply)
 
 // popFirst plans a pop from the first key that has an element. With one key that needs no job.
 func (p *planner) popFirst(keys [][]byte, pop collection.Op, found popReply) reply {
+	answer := func(w *writer, key []byte, popped collection.Reply) {
+		if v, _ := popped.Next(); isEmptyPop(v) {
+			w.nullArray()
+			return
+		}
+		found(w, key, popped)
+	}
 	if len(keys) == 1 {
 		p.op(keys[0], pop)
-		return onOp(func(w *writer, popped collection.Value) {
-			if isEmptyPop(popped) {
-				w.nullArray()
-				return
-			}
-			w.opValue(found(keys[0], popped))
-		})
+		return onEncoded(func(w *writer, popped collection.Reply) { answer(w, keys[0], popped) })
 	}
-	return p.compose(keys, keys, func(k *composer) (collection.Value, error) {
+	p.compose(keys, keys, func(k *composer) (collection.Value, error) {
 		for _, key := range keys {
-			popped, err := k.run(key, pop)
-			if err != nil {
-				return nullValue, err
-			}
-			if !isEmptyPop(popped) {
-				return found(key, popped), nil
+			if popped, err := k.run(key, pop); err != nil || !isEmptyPop(popped) {
+				return listValue(collection.KindArray, bulkValue(key), popped), err
 			}
 		}
-		return nullArrayValue, nil
+		return listValue(collection.KindArray, nullValue, nullValue), nil
+	})
+	return onEncoded(func(w *writer, keyAndPopped collection.Reply) {
+		_, items := keyAndPopped.Next()
+		key, popped := items.Next()
+		answer(w, key.Bytes, popped)
 	})
 }
 
@@ -48,12 +46,17 @@ func planBlockingPop(code collection.Code) planFunc {
 	}
 }
 
-// keyThenElement gives the key and a list's element, or the key, a member and its score.
-func keyThenElement(key []byte, popped collection.Value) collection.Value {
-	if popped.Kind.IsAggregate() {
-		return listValue(collection.KindArray, append([]collection.Value{bulkValue(key)}, popped.Items...)...)
+// keyThenElement writes the key and a list's element, or the key, a member and its score.
+func keyThenElement(w *writer, key []byte, popped collection.Reply) {
+	values := 1
+	if v, items := popped.Next(); v.Kind.IsAggregate() {
+		values, popped = v.Len, items
 	}
-	return listValue(collection.KindArray, bulkValue(key), popped)
+	w.array(1 + values)
+	w.bulk(key)
+	for range values {
+		popped = w.nextValue(popped)
+	}
 }
 
 // multiPop is LMPOP or ZMPOP. It maps the name of an end to the op that pops there.
@@ -104,14 +107,13 @@ func (m multiPop) parse(args [][]byte, at int) (keys [][]byte, pop collection.Op
 	return keys, pop, errText
 }
 
-// keyThenArray gives the key and an array of elements. A member and its score are an array in RESP2 too.
-func keyThenArray(key []byte, popped collection.Value) collection.Value {
-	if popped.Kind == collection.KindPairs {
-		var pairs []collection.Value
-		for pair := range slices.Chunk(popped.Items, 2) {
-			pairs = append(pairs, listValue(collection.KindArray, pair...))
-		}
-		popped = listValue(collection.KindArray, pairs...)
+// keyThenArray writes the key and an array of elements. A member and its score are an array in RESP2 too.
+func keyThenArray(w *writer, key []byte, popped collection.Reply) {
+	w.array(2)
+	w.bulk(key)
+	if v, items := popped.Next(); v.Kind == collection.KindPairs {
+		w.pairs(v.Len/2, items)
+		return
 	}
-	return listValue(collection.KindArray, bulkValue(key), popped)
+	w.nextValue(popped)
 }

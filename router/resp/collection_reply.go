@@ -16,21 +16,25 @@ func replyOp(w *writer, responses []*kvpb.Response) {
 	w.nextValue(r)
 }
 
-// onOp returns a reply that writes the error of an op or a composed command, and otherwise calls then.
-func onOp(then func(w *writer, v collection.Value)) reply {
+// onEncoded returns a reply that writes the error of an op or a composed command, and otherwise calls then.
+func onEncoded(then func(w *writer, r collection.Reply)) reply {
 	return func(w *writer, responses []*kvpb.Response) {
 		r, d := write.ReplyOf(responses[0])
 		if d != nil {
 			w.fail(textOf(d))
 			return
 		}
-		v := r.Decode()
-		if v.Kind == collection.KindError {
+		if v, _ := r.Next(); v.Kind == collection.KindError {
 			w.fail(string(v.Bytes))
 			return
 		}
-		then(w, v)
+		then(w, r)
 	}
+}
+
+// onOp is onEncoded for a reply with few values. Decoded ones take many times their size, uncharged.
+func onOp(then func(w *writer, v collection.Value)) reply {
+	return onEncoded(func(w *writer, r collection.Reply) { then(w, r.Decode()) })
 }
 
 // opValue writes a decoded value.
@@ -67,10 +71,9 @@ func (w *writer) nextValue(r collection.Reply) collection.Reply {
 }
 
 func (w *writer) aggregate(v collection.Value, items collection.Reply) collection.Reply {
-	inPairs := v.Kind == collection.KindPairs && w.proto >= 3
 	switch {
-	case inPairs:
-		w.array(v.Len / 2)
+	case v.Kind == collection.KindPairs && w.proto >= 3:
+		return w.pairs(v.Len/2, items)
 	case v.Kind == collection.KindMap:
 		w.dict(v.Len / 2)
 	case v.Kind == collection.KindSet:
@@ -78,11 +81,18 @@ func (w *writer) aggregate(v collection.Value, items collection.Reply) collectio
 	default:
 		w.array(v.Len)
 	}
-	for i := range v.Len {
-		if inPairs && i%2 == 0 {
-			w.array(2)
-		}
+	for range v.Len {
 		items = w.nextValue(items)
+	}
+	return items
+}
+
+// pairs writes an array of n arrays with two items each, and returns the rest.
+func (w *writer) pairs(n int, items collection.Reply) collection.Reply {
+	w.array(n)
+	for range n {
+		w.array(2)
+		items = w.nextValue(w.nextValue(items))
 	}
 	return items
 }

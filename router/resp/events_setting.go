@@ -22,8 +22,8 @@ const (
 	classSet       eventClasses = 1 << 3
 	classHash      eventClasses = 1 << 4
 	classSortedSet eventClasses = 1 << 5
-	classStream    eventClasses = 1 << 8
 	classExpired   eventClasses = 1 << 6
+	classStream    eventClasses = 1 << 8
 	classNew       eventClasses = 1 << 10
 	classKeyspace  eventClasses = 1 << 11
 	classKeyevent  eventClasses = 1 << 12
