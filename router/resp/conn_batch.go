@@ -157,7 +157,7 @@ func (b *batch) admits(requests []keyRequest) bool {
 		if s != nil && !requests[i].wholeTag && !b.canShare(s, &requests[i]) {
 			return false
 		}
-		if requests[i].returnsValues() && s == nil && b.returning.full() {
+		if requests[i].returnsValues() && (s == nil || !s.returnsValues()) && b.returning.full() {
 			return false
 		}
 	}
@@ -210,7 +210,10 @@ func (b *batch) place(req keyRequest) ref {
 	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.request))
 	s.bytes += req.bytes
 	s.ops = s.ops || req.ops
-	s.hasPrevious = s.hasPrevious || req.hasPrevious
+	if req.hasPrevious && !s.hasPrevious {
+		s.hasPrevious = true
+		b.returning.count++
+	}
 	return ref{s, len(s.merged.Writes) - 1}
 }
 
@@ -342,6 +345,8 @@ func (b *batch) start(upTo int) {
 			s.job.start(s.respond)
 		case s.anyKeys:
 			b.startTxn(s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
+		case s.reads != nil: // Start would send a Txn of one hash through the log
+			b.store.StartTxn(b.ctx, s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
 		case s.ops && s.write:
 			b.startOps(s.request, s.respond)
 		default:

@@ -6,7 +6,7 @@ import (
 )
 
 // Different reading ops on one key cannot share a response, and sent side by side the later one
-// might see the older state. So their slot carries them as one Txn, which reads one moment.
+// might see the older state. So their slot carries them as one Txn, which reads one moment (X12).
 
 // addRead adds a reading op to the slot of another.
 func (s *slot) addRead(req *keyRequest) ref {
@@ -19,17 +19,23 @@ func (s *slot) addRead(req *keyRequest) ref {
 	return ref{s, len(s.reads.ThenOps) - 1}
 }
 
-// nthRead returns one op's part of the response. If the replies did not fit into one, each op runs
-// alone when its reply is due.
+// nthRead returns one op's part of the response. If the replies did not fit into one, or the shard's
+// level is too low, each op runs alone when its reply is due.
 func (b *batch) nthRead(s *slot, response *kvpb.Response, n int) *kvpb.Response {
 	switch d := response.GetError(); {
 	case d == nil:
 		return write.FromTxn(response.GetTxn().Answers[n])
-	case d.Reason != kvpb.Reason_REASON_TOO_LARGE:
+	case d.Reason != kvpb.Reason_REASON_TOO_LARGE && d.Reason != kvpb.Reason_REASON_UNIMPLEMENTED:
 		return response
 	}
 	responses := make(chan *kvpb.Response, 1)
 	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: s.reads.ThenOps[n].GetGet()}}
 	b.store.Start(b.ctx, alone, func(r *kvpb.Response) { responses <- r })
-	return <-responses
+	response = <-responses
+	s.heldIn.Release(s.held) // the previous op's reply is written
+	s.held = 0
+	if !b.hold(s, response.SizeVT()) {
+		return refused(kvpb.Reason_REASON_BUSY, tooMuchHeld)
+	}
+	return response
 }

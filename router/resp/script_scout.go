@@ -18,8 +18,10 @@ func (j *job) scout(ctx context.Context, tx *optimistic.Tx) error {
 		return errStopScouting
 	}
 	j.scouting = true
-	defer func() { j.scouting = false }()
-	return j.run(ctx, tx)
+	err := j.run(ctx, tx)
+	j.scouting = false
+	j.moved, j.unpaid = 0, 0 // the job may end without another run
+	return err
 }
 
 // permit checks the rights for the requests of a command, and returns the error reply or "". On trial
