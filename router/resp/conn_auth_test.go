@@ -70,12 +70,16 @@ func TestARateQuotaAdmitsATransactionWhole(t *testing.T) {
 	exchange(t, c, "multi; del a; exec; ping", "+OK -TRYAGAIN -EXECABORT +PONG")
 }
 
-// limitedTo connects under a quota that never refills.
-func limitedTo(t *testing.T, quota *pdpb.Quota) *redistest.Conn {
+// guardWithQuota has a quota that never refills.
+func guardWithQuota(quota *pdpb.Quota) *guard.Guard {
 	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler))
 	g := guard.New(audit, func() time.Time { return time.Unix(1, 0) })
 	g.Enforce(&pdpb.AccessPolicy{Quota: quota})
-	return dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+	return g
+}
+
+func limitedTo(t *testing.T, quota *pdpb.Quota) *redistest.Conn {
+	return dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = guardWithQuota(quota) })
 }
 
 func TestAFreeCommandDoesNotAdmitATransaction(t *testing.T) {

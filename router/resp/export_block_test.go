@@ -11,6 +11,9 @@ func (s *Server) AwaitedKeys() int { return int(s.waits.countKeys()) }
 // AbandonedPops counts the pops for clients that had left.
 func (s *Server) AbandonedPops() int { return int(s.waits.abandoned.Load()) }
 
+// EmptyTries counts the tries after the first that found nothing.
+func (s *Server) EmptyTries() int64 { return s.waits.emptyTries.Load() }
+
 // BytesOut counts what was sent to clients.
 func (s *Server) BytesOut() int64 { return s.stats.bytesOut.Load() }
 
