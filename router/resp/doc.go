@@ -8,6 +8,7 @@
 //	files        hold                                          state belongs to
 //	server.go    listener, connection list, memory budgets     the Server
 //	conn*.go     parsing, rights, pipelines, replies           the connection's goroutine
+//	table*.go    the command table, key positions
 //	cmd_*.go     rows and plans, one group of commands each
 //	collection*  plans and replies of ops; composed commands
 //	feed.go      the changes of keys, for tracking and events  the follower
@@ -31,10 +32,12 @@
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	the pause after a batch of scripts          conn_gather.go
+//	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
 //	which commands block, and on what           conn_block_rows.go
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
+//	how a blocked client is seen to leave       conn_hangup.go
 //	which blocked client is served next         conn_block_queues.go
 //	how MGET, MSET and DEL are atomic           conn_multikey_atomic.go
 //	when they, EXEC and ops run as jobs         conn_contention.go
@@ -43,9 +46,12 @@
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
 //	what a script may do on trial               script_scout.go
+//	how LMOVE, ZUNION or SORT run; their time   collection_compose.go; server.go (RunTime)
+//	how the reply of an op is written           collection_reply.go, collection_pop.go
+//	which arguments of a command are keys       table_keys.go
 //	a script's retries; for how long            package optimistic; server.go (RetryTime)
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
-//	Lua itself, a script's time limit           package script
+//	Lua itself; a script's time limit           package script; server.go (RunTime)
 //	how messages reach a subscriber; its queue  conn_push.go; router/pubsub/subscriber.go
 //	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
 //	the names of keyspace events; their rights  events.go
