@@ -67,7 +67,7 @@ func TestCommandsOnAnyKeyKnowTheTypes(t *testing.T) {
 	for _, command := range []string{"get h", "strlen h", "getrange h 0 1", "incr h", "append h x", "getdel h", "getex h ex 0", "set h 1 get", "setrange h 0 x", "getbit h 0", "hget s f"} {
 		exchange(t, c, command+"; "+callArgs+command+"; multi; "+command+"; exec", "-WRONGTYPE -WRONGTYPE +OK +QUEUED *1 -WRONGTYPE")
 	}
-	exchange(t, c, "expire h 100; hset h g 2; ttl h; set h 1; type h; del l; llen l", ":1 :1 :100 +OK +string :1 :0")
+	exchange(t, c, "expireat h 9999999999; hset h g 2; expiretime h; set h 1; type h; del l; llen l", ":1 :1 :9999999999 +OK +string :1 :0")
 }
 
 func TestAnInvalidKeyIsAnEmptyCollection(t *testing.T) {
@@ -78,8 +78,8 @@ func TestAnInvalidKeyIsAnEmptyCollection(t *testing.T) {
 func TestRenameMovesALargeCollectionWithItsExpiry(t *testing.T) {
 	m := newFakeStore()
 	c := dialNew(t, m, nil)
-	exchange(t, c, "rpush a "+numbered("element", 5000)+"; hset b f 1; expire a 100; rename a b; copy b c", ":5000 :1 :1 +OK :1")
-	exchange(t, c, "exists a; llen b; ttl b; lindex c 4999; ttl c", ":0 :5000 :100 element4999 :100")
+	exchange(t, c, "rpush a "+numbered("element", 5000)+"; hset b f 1; expireat a 9999999999; rename a b; copy b c", ":5000 :1 :1 +OK :1")
+	exchange(t, c, "exists a; llen b; expiretime b; lindex c 4999; expiretime c", ":0 :5000 :9999999999 element4999 :9999999999")
 	if err := m.data.Check(); err != nil {
 		t.Error(err)
 	}
