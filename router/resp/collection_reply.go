@@ -109,9 +109,8 @@ func (w *writer) double(f float64) {
 
 // Values for composed commands.
 var (
-	nullValue      = collection.Value{Kind: collection.KindNull}
-	nullArrayValue = collection.Value{Kind: collection.KindNullArray}
-	okValue        = collection.Value{Kind: collection.KindStatus, Bytes: []byte("OK")}
+	nullValue = collection.Value{Kind: collection.KindNull}
+	okValue   = collection.Value{Kind: collection.KindStatus, Bytes: []byte("OK")}
 )
 
 func intValue(n int64) collection.Value { return collection.Value{Kind: collection.KindInt, Int: n} }
