@@ -58,7 +58,7 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 		case r.Cut != nil:
 			err = c.dumpAtCut(ctx, from, record.Key, r.Cut)
 		default:
-			err = c.dumpWithoutCut(ctx, from, record.Key)
+			err = c.dumpWithoutCut(ctx, from, record)
 		}
 		if err != nil {
 			return err
@@ -96,14 +96,19 @@ func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) 
 		}
 	}
 	if !found {
-		c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
+		c.warnOfHalfLoaded(key)
 	}
 	return nil
 }
 
+func (c *creation) warnOfHalfLoaded(key []byte) {
+	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
+}
+
 // dumpWithoutCut collects the pieces in a temporary file, because a write to the collection voids them
 // all. The scan then resumes at this key.
-func (c *creation) dumpWithoutCut(ctx context.Context, from Source, key []byte) error {
+func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
+	key := scanned.Key
 	spool, err := bulk.NewSpool()
 	if err != nil {
 		return spoolError(err)
@@ -122,7 +127,10 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, key []byte) 
 			return spoolError(err)
 		}
 	}
-	if err := spool.Flush(); err != nil || !last.Last { // without a piece, it was deleted or is half loaded
+	if !last.Last {
+		return c.explainAbsence(ctx, from, scanned)
+	}
+	if err := spool.Flush(); err != nil {
 		return spoolError(err)
 	}
 	for p, err := range spool.Pieces(0) {
@@ -132,6 +140,20 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, key []byte) 
 		p.Version, p.Expiry = last.Version, last.Expiry
 		if err := c.take(ctx, recordOfPiece(key, p)); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// explainAbsence handles a collection that has no piece. If it is still as the scan saw it, it is half
+// loaded. Otherwise it was deleted or is being loaded, which a backup without a cut may miss.
+func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
+	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		if bytes.Equal(now.Key, scanned.Key) && now.Version == scanned.Version {
+			c.warnOfHalfLoaded(scanned.Key)
 		}
 	}
 	return nil

@@ -179,6 +179,7 @@ func TestCollectionsRoundTripDespiteABrokenDump(t *testing.T) {
 
 		to.do("rpop", "large")
 		to.do("set", "hash", "a string")
+		to.do("expire", "set", 3600)
 		to.expectRestored(b, RestoreOptions{Merge: true}, Restored{Existing: filledKeys})
 		to.expectRestored(b, RestoreOptions{Merge: true, Existing: Overwrite}, Restored{Written: filledKeys})
 		to.expectSameAs(from)
@@ -208,6 +209,19 @@ func TestWithoutACutACollectionIsOfOneMomentOrFailsTheBackup(t *testing.T) {
 	}
 }
 
+func TestACollectionThatIsDeletedDuringABackupCausesNoWarning(t *testing.T) {
+	from := filled(t)
+	from.dumped = func(key string, _ client.Piece) error {
+		if key == "large" {
+			from.do("del", key)
+		}
+		return nil
+	}
+	if b := from.backUp(Options{Warn: func(warning string) { t.Error(warning) }}); b.Keys != filledKeys-1 {
+		t.Errorf("the backup has %d keys", b.Keys)
+	}
+}
+
 func TestARestoreThatStoppedInsideACollectionIsResumed(t *testing.T) {
 	from, to := filled(t), newTroubled(t)
 	b := from.backUp(Options{})
@@ -220,9 +234,11 @@ func TestARestoreThatStoppedInsideACollectionIsResumed(t *testing.T) {
 	if got, err := to.restore(b, RestoreOptions{}); err == nil || got != (Restored{Unknown: 1}) {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	var warning string
-	if half := to.backUp(Options{Cut: CutOptions{From: to}, Warn: func(w string) { warning = w }}); half.Keys != 0 || !strings.Contains(warning, `"large"`) {
-		t.Errorf("a backup of half a collection has %d keys, and warns %q", half.Keys, warning)
+	for _, cut := range []CutOptions{{}, {From: to}} {
+		var warning string
+		if half := to.backUp(Options{Cut: cut, Warn: func(w string) { warning = w }}); half.Keys != 0 || !strings.Contains(warning, `"large"`) {
+			t.Errorf("a backup of half a collection has %d keys, and warns %q", half.Keys, warning)
+		}
 	}
 	to.loading = nil
 	to.expectRestored(b, RestoreOptions{Merge: true, DryRun: true, Existing: Fail}, Restored{Written: filledKeys})
