@@ -186,7 +186,8 @@ func (r *importRun) warnIfChanged(ctx context.Context, source importer.Source) {
 		warnf(r.cmd, "cannot tell whether the source has changed during the import: %v", err)
 	}
 	if changed {
-		warnf(r.cmd, "the source was written to during the import, and these changes may be missing: are its writers stopped?")
+		warnf(r.cmd, "the source was written to during the import, so changes may be missing, "+
+			"and a collection may lack or repeat elements: are its writers stopped?")
 	}
 	r.view.SourceChanged = changed
 }

@@ -111,3 +111,17 @@ func TestACollectionBeyondTheLimitsIsListedAndOneAtThemIsCarried(t *testing.T) {
 		t.Errorf("%+v differs in %q", got.Summary, found)
 	}
 }
+
+// The server closes a connection whose replies exceed its limit.
+func TestLargeElementsAreReadInSmallPages(t *testing.T) {
+	const elements = 200
+	s := startRedis(t)
+	s.do("eval", `for i = 1, ARGV[1] do
+		redis.call('rpush', 'list', ARGV[2]) redis.call('hset', 'hash', i, ARGV[2]) redis.call('xadd', 'stream', '*', 'f', ARGV[2]) end return 1`,
+		0, elements, strings.Repeat("v", 64<<10))
+	s.do("config", "set", "client-output-buffer-limit", "normal 8mb 0 0")
+	const streamCounters = 1
+	if got := take(t, NewRedis(s.plain, Database{}), ""); got.Elements != 3*elements+streamCounters {
+		t.Errorf("%+v", got.Summary)
+	}
+}

@@ -14,11 +14,22 @@ import (
 )
 
 const (
-	// pageElements is about how many elements one request asks for.
-	pageElements = 512
+	// The first page of a collection is small, because the size of its elements is not known yet.
+	firstPageElements = 16
+	maxPageElements   = 512
+	// pageBytes is about how much a later request asks for.
+	pageBytes = 4 << 20
 	// firstPages is how many collections are asked for their first page in one round trip.
 	firstPages = 32
 )
+
+// pageElements returns how many elements the next request should ask for, by the average size of those
+// so far. A reply takes memory both here and in the source.
+func (b *builder) pageElements() int {
+	const growth = maxPageElements / firstPageElements
+	read := int64(b.piece.Offset) + int64(len(b.piece.Elements))
+	return int(max(1, min(maxPageElements, growth*read, pageBytes*read/b.bytes)))
+}
 
 // typedKey is a collection in the source.
 type typedKey struct {
@@ -27,16 +38,16 @@ type typedKey struct {
 }
 
 // request returns the command for the page at a cursor. A stream's asks for its counters.
-func (k typedKey) request(cursor any) []any {
+func (k typedKey) request(cursor any, count int) []any {
 	switch k.typ {
 	case collection.Hash:
-		return []any{"hscan", k.name, cursor, "count", pageElements}
+		return []any{"hscan", k.name, cursor, "count", count}
 	case collection.Set:
-		return []any{"sscan", k.name, cursor, "count", pageElements}
+		return []any{"sscan", k.name, cursor, "count", count}
 	case collection.SortedSet:
-		return []any{"zscan", k.name, cursor, "count", pageElements}
+		return []any{"zscan", k.name, cursor, "count", count}
 	case collection.List:
-		return []any{"lrange", k.name, cursor, cursor.(int) + pageElements - 1}
+		return []any{"lrange", k.name, cursor, cursor.(int) + count - 1}
 	default:
 		return []any{"xinfo", "stream", k.name}
 	}
@@ -47,7 +58,7 @@ func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Snapsh
 		pipe := r.client.Pipeline()
 		pages, ttls := make([]*redis.Cmd, len(batch)), make([]*redis.Cmd, len(batch))
 		for i, key := range batch {
-			pages[i] = pipe.Do(ctx, key.request(0)...)
+			pages[i] = pipe.Do(ctx, key.request(0, firstPageElements)...)
 			ttls[i] = pipe.Do(ctx, "pttl", key.name)
 		}
 		if _, err := pipe.Exec(ctx); err != nil && !isGone(err) {
@@ -99,7 +110,7 @@ func (r *Redis) readCollection(ctx context.Context, key typedKey, first *redis.C
 }
 
 func (r *Redis) readList(ctx context.Context, key typedKey, page *redis.Cmd, b *builder) error {
-	for next := pageElements; ; next += pageElements {
+	for next, count := 0, firstPageElements; ; {
 		values, err := page.StringSlice()
 		if err != nil {
 			return err
@@ -109,10 +120,12 @@ func (r *Redis) readList(ctx context.Context, key typedKey, page *redis.Cmd, b *
 				return err
 			}
 		}
-		if len(values) < pageElements {
+		if len(values) < count {
 			return nil
 		}
-		page = r.client.Do(ctx, key.request(next)...)
+		next += count
+		count = b.pageElements()
+		page = r.client.Do(ctx, key.request(next, count)...)
 	}
 }
 
@@ -140,7 +153,7 @@ func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, 
 		if err := r.omitFieldExpiries(ctx, key, names, b.to); err != nil || cursor == "0" {
 			return err
 		}
-		page = r.client.Do(ctx, key.request(cursor)...)
+		page = r.client.Do(ctx, key.request(cursor, b.pageElements())...)
 	}
 }
 

@@ -51,8 +51,8 @@ func (r *Redis) readStream(ctx context.Context, key string, info *redis.Cmd, b *
 	if err != nil {
 		return err
 	}
-	request := func(from string) []any { return []any{"xrange", key, from, last, "count", pageElements} }
-	for entry, err := range r.byID(ctx, 2, request) {
+	request := func(from string, count int) []any { return []any{"xrange", key, from, last, "count", count} }
+	for entry, err := range r.byID(ctx, b, 2, request) {
 		if err != nil {
 			return err
 		}
@@ -98,8 +98,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 			return err
 		}
 	}
-	request := func(from string) []any { return []any{"xpending", key, group, from, "+", pageElements} }
-	for pending, err := range r.byID(ctx, 4, request) {
+	request := func(from string, count int) []any { return []any{"xpending", key, group, from, "+", count} }
+	for pending, err := range r.byID(ctx, b, 4, request) {
 		if err != nil {
 			return err
 		}
@@ -116,10 +116,11 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 
 // byID yields the items of a command that lists them from an ID on. Each has width fields, and the
 // first is its ID.
-func (r *Redis) byID(ctx context.Context, width int, request func(from string) []any) iter.Seq2[[]any, error] {
+func (r *Redis) byID(ctx context.Context, b *builder, width int, request func(from string, count int) []any) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		for from, more := (collection.StreamID{}), true; more; {
-			page, err := r.client.Do(ctx, request(string(from.Text()))...).Slice()
+			count := b.pageElements()
+			page, err := r.client.Do(ctx, request(string(from.Text()), count)...).Slice()
 			if err != nil {
 				yield(nil, err)
 				return
@@ -135,7 +136,7 @@ func (r *Redis) byID(ctx context.Context, width int, request func(from string) [
 				}
 				from, more = id.Next()
 			}
-			more = more && len(page) == pageElements
+			more = more && len(page) == count
 		}
 	}
 }
