@@ -116,7 +116,7 @@ func (c *troubled) contents() map[string]string {
 		for p := range c.Sink.Dump(c.t.Context(), r.Key, client.Source{}) {
 			d.Add(p)
 		}
-		all[string(r.Key)] = fmt.Sprint(r.Value, d, r.Expiry)
+		all[string(r.Key)] = fmt.Sprintf("%q %v %v", r.Value, d, r.Expiry)
 	}
 	return all
 }

@@ -53,7 +53,7 @@ func TestImportedCollectionsAnswerAsInRedis(t *testing.T) {
 	s.plain.User, s.plain.Password = "ann", "s3cret"
 	got := take(t, NewRedis(s.plain, Database{}), "")
 	if _, found := importInto(t, Target{Cluster: to}, got); len(found) > 0 || got.Collections != 11 || len(got.Omitted) > 0 {
-		t.Fatalf("%+v differs in %q", got.Summary, found)
+		t.Fatalf("%+v differs in %+v", got.Summary, found)
 	}
 	for _, command := range []string{
 		"hlen hash", "hget hash f2600", "hgetall small/hash", "scard set", "smembers small/set", "zrange zset 0 -1", "zrange small/zset 0 -1",
@@ -82,7 +82,7 @@ func TestImportedCollectionsAnswerAsInRedis(t *testing.T) {
 		t.Errorf("kept %d; %q differ, want %q", kept, keys, want)
 	}
 	if _, found := importInto(t, Target{Cluster: to}, got); len(found) > 0 {
-		t.Errorf("after overwriting: %q", found)
+		t.Errorf("after overwriting: %+v", found)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestACollectionBeyondTheLimitsIsListedAndOneAtThemIsCarried(t *testing.T) {
 	got := take(t, NewRedis(s.plain, Database{}), "")
 	got.expectOmitted(t, want)
 	if _, found := importInto(t, Target{Cluster: clustertest.New(t)}, got); len(found) > 0 || got.Collections != 6 {
-		t.Errorf("%+v differs in %q", got.Summary, found)
+		t.Errorf("%+v differs in %+v", got.Summary, found)
 	}
 }
 
