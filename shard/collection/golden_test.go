@@ -99,7 +99,9 @@ func goldenPiece(typ Type) *Piece {
 // goldenStream has the groups 0 to 3, and in each of them two consumers with pending entries.
 func goldenStream() []Element {
 	var elements []Element
-	add := func(format string, args ...any) { elements = append(elements, bytes.Fields(fmt.Appendf(nil, format, args...))) }
+	add := func(format string, args ...any) {
+		elements = append(elements, bytes.Fields(fmt.Appendf(nil, format, args...)))
+	}
 	add("stream 300-0 300 0-0")
 	for n := 1; n <= 300; n++ {
 		add("entry %d-0 field %s", n, goldenWord(n))

@@ -36,7 +36,7 @@ func New(t *testing.T) Cluster {
 	go func() { ended <- r.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
-		<-ended
+		_ = <-ended
 	})
 	waittest.UntilNil(t, "the router is ready", r.Ready)
 	kv, err := client.Open(t.Context(), r.Addr(), client.Options{Timeout: time.Minute})
