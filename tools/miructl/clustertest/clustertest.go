@@ -36,7 +36,9 @@ func New(t *testing.T) Cluster {
 	go func() { ended <- r.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
-		_ = <-ended
+		if err := <-ended; err != nil {
+			t.Errorf("the router ended with %v", err)
+		}
 	})
 	waittest.UntilNil(t, "the router is ready", r.Ready)
 	kv, err := client.Open(t.Context(), r.Addr(), client.Options{Timeout: time.Minute})
