@@ -101,6 +101,9 @@ func TestEveryCommandIsChargedForItsLargestForm(t *testing.T) {
 // checkDerivedForm serves the commands with keys that largestForms does not name. One with any number
 // of arguments gets more than an op may hold, and any other the longest value as its last.
 func checkDerivedForm(t *testing.T, row resp.Row) {
+	if testing.Short() {
+		t.Skip("these hundred commands take minutes under the race detector")
+	}
 	args := slices.Clone(row.Args)
 	if row.Variadic {
 		args = append(args, slices.Repeat([]string{"PART"}, 8)...)
