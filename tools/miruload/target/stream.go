@@ -33,7 +33,7 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 }
 
 func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit)}) {
+	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit), WithTypes: true}) {
 		if err != nil {
 			return records, err
 		}

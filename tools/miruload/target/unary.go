@@ -60,7 +60,7 @@ func (u unary) Put(ctx context.Context, key, value []byte) error {
 }
 
 func (u unary) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, Limit: uint64(limit)})
+	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, Limit: uint64(limit), WithTypes: true})
 	if err != nil {
 		return 0, err
 	}
