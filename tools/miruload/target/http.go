@@ -18,9 +18,10 @@ import (
 
 // httpKV uses a router's HTTP API, with keep-alive connections.
 type httpKV struct {
-	client *http.Client
-	kv     string // the URL below which keys are
-	scan   string
+	client  *http.Client
+	kv      string // the URL below which keys are
+	scanURL string
+	scans   *scanMode
 	// authorization is the value of that header, or empty.
 	authorization string
 }
@@ -39,7 +40,7 @@ func openHTTP(ctx context.Context, o Options) (KV, error) {
 			MaxIdleConns: o.Callers, MaxIdleConnsPerHost: max(o.Callers, 1), IdleConnTimeout: time.Minute,
 			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
-		kv: base + "/v1/kv/", scan: base + "/v1/scan", authorization: o.Login.Header(),
+		kv: base + "/v1/kv/", scanURL: base + "/v1/scan", scans: new(scanMode), authorization: o.Login.Header(),
 	}
 	if _, _, err := h.Get(ctx, []byte("miruload")); err != nil {
 		return nil, err
@@ -76,10 +77,17 @@ func (h httpKV) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-// Scan asks for lines: each record is one, and the end another.
-func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
+func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (int, error) {
+	return h.scans.run(h, func(withTypes bool) (int, error) { return h.scan(ctx, start, limit, withTypes) })
+}
+
+// scan asks for lines: each record is one, and the end another.
+func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
 	ask := url.Values{"start": {string(start)}, "limit": {strconv.Itoa(limit)}}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, h.scan+"?"+ask.Encode(), nil)
+	if withTypes {
+		ask.Set("with_types", "true")
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, h.scanURL+"?"+ask.Encode(), nil)
 	if err != nil {
 		return 0, err
 	}
@@ -167,16 +175,18 @@ func (h httpKV) Explain(err error) Failure {
 	}
 	var said struct {
 		Error struct {
-			Kind   string `json:"kind"`
-			Reason string `json:"reason"`
+			Kind      string `json:"kind"`
+			Reason    string `json:"reason"`
+			WrongType bool   `json:"wrong_type"`
 		} `json:"error"`
 	}
 	if json.Unmarshal(f.body, &said) != nil || said.Error.Kind == "" {
 		return Failure{Reason: fmt.Sprintf("unknown status %d", f.status)}
 	}
 	return Failure{
-		Refused: said.Error.Kind == kvpb.Kind_KIND_REFUSED.Word(),
-		Reason:  said.Error.Kind + " " + said.Error.Reason,
+		Refused:   said.Error.Kind == kvpb.Kind_KIND_REFUSED.Word(),
+		Reason:    said.Error.Kind + " " + said.Error.Reason,
+		WrongType: said.Error.WrongType,
 	}
 }
 

@@ -21,6 +21,8 @@ type fakeHTTP struct {
 	rows   map[string]string
 	refuse string // the kind and reason of the answer to every put, if set
 	status int
+	// collection says that every scan meets one. Otherwise the router plays release 0.2.
+	collection bool
 }
 
 func (d *fakeHTTP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -52,6 +54,11 @@ func (d *fakeHTTP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *fakeHTTP) scan(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("with_types") != d.collection {
+		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprintf(w, `{"error": {"kind": "refused", "reason": "INVALID_ARGUMENT", "wrong_type": %t}}`, d.collection)
+		return
+	}
 	var limit int
 	_, _ = fmt.Sscan(r.FormValue("limit"), &limit)
 	to := json.NewEncoder(w)
@@ -71,9 +78,11 @@ func TestTheHTTPTarget(t *testing.T) {
 	addr := strings.TrimPrefix(server.URL, "http://")
 	kv := open(t, "miruvor-http", target.Options{Endpoints: []string{addr}, Callers: 1})
 	readsBack(t, kv)
-	if n, err := kv.Scan(t.Context(), []byte("key-1"), 5); err != nil || n != 5 {
-		t.Errorf("scanned %d records, %v", n, err)
-	}
+	scans(t, kv)
+	d.mu.Lock()
+	d.collection = true
+	d.mu.Unlock()
+	scans(t, kv)
 	for answer, want := range map[string]target.Failure{
 		"refused TOO_LARGE":       {Refused: true, Reason: "refused TOO_LARGE"},
 		"unknown LEADERSHIP_LOST": {Reason: "unknown LEADERSHIP_LOST"},

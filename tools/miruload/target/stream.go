@@ -12,14 +12,17 @@ import (
 
 // stream is Miruvor through its Go client: the calls of all callers share
 // messages.
-type stream struct{ client *client.Client }
+type stream struct {
+	client *client.Client
+	scans  *scanMode
+}
 
 func openStream(ctx context.Context, o Options) (KV, error) {
 	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{Credentials: o.Credentials, User: o.Login.User, Password: o.Login.Secret})
 	if err != nil {
 		return nil, errors.New(dial.Explain(err.Error())) // name the flags, not the options of the client
 	}
-	return stream{c}, nil
+	return stream{client: c, scans: new(scanMode)}, nil
 }
 
 func (s stream) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -32,8 +35,12 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit), WithTypes: true}) {
+func (s stream) Scan(ctx context.Context, start []byte, limit int) (int, error) {
+	return s.scans.run(s, func(withTypes bool) (int, error) { return s.scan(ctx, start, limit, withTypes) })
+}
+
+func (s stream) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
+	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit), WithTypes: withTypes}) {
 		if err != nil {
 			return records, err
 		}
@@ -47,11 +54,11 @@ func (s stream) Explain(err error) Failure {
 	if !errors.As(err, &e) {
 		return Failure{Reason: "unknown: " + err.Error()}
 	}
-	return failure(e.Kind, e.Reason)
+	return failure(e.Kind, e.Reason, e.WrongType)
 }
 
-func failure(k kvpb.Kind, r kvpb.Reason) Failure {
-	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name()}
+func failure(k kvpb.Kind, r kvpb.Reason, wrongType bool) Failure {
+	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name(), WrongType: wrongType}
 }
 
 func (s stream) Close() error { return s.client.Close() }

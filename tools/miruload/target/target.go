@@ -30,6 +30,8 @@ type Failure struct {
 	// Refused means that the operation had no effect. Otherwise the outcome is unknown.
 	Refused bool
 	Reason  string // with the kind, such as "refused NOT_LEADER"
+	// WrongType means that the operation has met a collection.
+	WrongType bool
 }
 
 // Filler is a KV that fills a store faster than by one Put after another.

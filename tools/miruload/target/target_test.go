@@ -32,9 +32,9 @@ func TestTheMiruvorTargetReadsItsWrites(t *testing.T) {
 			r := targettest.NewRouter(t)
 			kv := open(t, name, target.Options{Endpoints: []string{r.Addr}, Callers: 1})
 			readsBack(t, kv)
-			if n, err := kv.Scan(t.Context(), []byte("key-1"), 5); err != nil || n != 5 {
-				t.Errorf("scanned %d records, %v", n, err)
-			}
+			scans(t, kv)
+			r.AddCollection()
+			scans(t, kv)
 
 			r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
 			explains(t, kv, target.Failure{Refused: true, Reason: "refused TOO_LARGE"})
@@ -75,6 +75,13 @@ func readsBack(t *testing.T, kv target.KV) {
 	last := len(keys) - 1
 	if got, _, err := kv.Get(ctx, keys[last]); err != nil || !bytes.Equal(got, values[last]) {
 		t.Errorf("%s holds %q, %v", keys[last], got, err)
+	}
+}
+
+func scans(t *testing.T, kv target.KV) {
+	t.Helper()
+	if n, err := kv.Scan(t.Context(), []byte("key-1"), 5); err != nil || n != 5 {
+		t.Errorf("scanned %d records, %v", n, err)
 	}
 }
 

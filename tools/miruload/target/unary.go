@@ -20,8 +20,9 @@ import (
 // unary is Miruvor as any gRPC client in any language sees it: one call, one
 // request.
 type unary struct {
-	conn *grpc.ClientConn
-	kv   kvpb.KVClient
+	conn  *grpc.ClientConn
+	kv    kvpb.KVClient
+	scans *scanMode
 }
 
 func openUnary(ctx context.Context, o Options) (KV, error) {
@@ -41,7 +42,7 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := unary{conn: conn, kv: kvpb.NewKVClient(conn)}
+	u := unary{conn: conn, kv: kvpb.NewKVClient(conn), scans: new(scanMode)}
 	if _, err := u.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("miruload")}, grpc.WaitForReady(true)); err != nil {
 		conn.Close()
 		return nil, err
@@ -59,8 +60,12 @@ func (u unary) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (u unary) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, Limit: uint64(limit), WithTypes: true})
+func (u unary) Scan(ctx context.Context, start []byte, limit int) (int, error) {
+	return u.scans.run(u, func(withTypes bool) (int, error) { return u.scan(ctx, start, limit, withTypes) })
+}
+
+func (u unary) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
+	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, Limit: uint64(limit), WithTypes: withTypes})
 	if err != nil {
 		return 0, err
 	}
@@ -78,7 +83,7 @@ func (u unary) Scan(ctx context.Context, start []byte, limit int) (records int, 
 
 func (u unary) Explain(err error) Failure {
 	if d := kvpb.DetailOf(err); d != nil {
-		return failure(d.Kind, d.Reason)
+		return failure(d.Kind, d.Reason, d.WrongType)
 	}
 	return Failure{Reason: "unknown " + status.Code(err).String()}
 }

@@ -15,6 +15,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Router plays a router that keeps its keys in memory.
@@ -25,6 +26,8 @@ type Router struct {
 	mu     sync.Mutex
 	rows   map[string][]byte
 	refuse kvpb.Reason // answer to every put, if set
+	// collection says that every scan meets one. Otherwise the router plays release 0.2.
+	collection bool
 }
 
 // NewRouter serves until the test ends.
@@ -48,6 +51,13 @@ func (r *Router) Refuse(reason kvpb.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refuse = reason
+}
+
+// AddCollection makes every scan meet a collection from now on.
+func (r *Router) AddCollection() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.collection = true
 }
 
 // Keys is how many keys there are.
@@ -80,6 +90,12 @@ func (r *Router) Put(_ context.Context, q *kvpb.PutRequest) (*kvpb.PutResponse, 
 func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	switch {
+	case r.collection && !q.WithTypes:
+		return kvpb.Error(write.WrongType())
+	case !r.collection && q.WithTypes:
+		return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "the request has an unknown field")
+	}
 	page := &kvpb.ScanResponse{}
 	for _, key := range slices.Sorted(maps.Keys(r.rows)) {
 		if key >= string(q.Start) && len(page.Records) < int(q.Limit) {
