@@ -2,10 +2,12 @@ package optimistic
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -49,6 +51,18 @@ type Job struct {
 	oneHash   bool              // all Keys have hashes[0]
 	// entered has a key of each further hash that a run has used.
 	entered map[partition.Hash][]byte
+}
+
+var errCanceled = kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled; nothing was written")
+
+// run calls Run. If the end of Context has stopped it, the caller gets a refusal, which says that the job
+// had no effect.
+func (j *Job) run(ctx context.Context, tx *Tx) error {
+	err := j.Run(ctx, tx)
+	if errors.Is(err, context.Canceled) && j.Context.Err() != nil {
+		return errCanceled
+	}
+	return err
 }
 
 // declare notes the hashes of the job's keys, of which it must have some.

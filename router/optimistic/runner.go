@@ -136,7 +136,7 @@ func (r *Runner) Submit(j *Job) {
 func (r *Runner) locate(j *Job) {
 	tx := &Tx{}
 	r.running <- struct{}{}
-	err := j.Run(j.Context, tx)
+	err := j.run(j.Context, tx)
 	<-r.running
 	if !errors.Is(err, errLocated) {
 		r.finish(j, err)

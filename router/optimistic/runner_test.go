@@ -79,6 +79,23 @@ func TestARunThatSawOneMomentFailsOnceThoughItsKeysChange(t *testing.T) {
 	})
 }
 
+func TestAJobThatIsCanceledDuringItsRunIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRunner(t, nil)
+		for _, keys := range [][][]byte{nil, {[]byte("{t}")}} {
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error, 1)
+			r.Submit(&Job{Context: ctx, Keys: keys, Done: func(err error) { done <- err }, Run: func(ctx context.Context, _ *Tx) error {
+				cancel()
+				return context.Cause(ctx)
+			}})
+			if err := <-done; kvpb.DetailOf(err).GetKind() != kvpb.Kind_KIND_REFUSED {
+				t.Errorf("with %d keys: %v", len(keys), err)
+			}
+		}
+	})
+}
+
 func TestAnAbandonedJobRunsOnlyAfterAShortWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner(t, nil)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
@@ -35,13 +33,13 @@ func (tx *Tx) run(j *Job) error {
 
 func (tx *Tx) runOnce(j *Job) error {
 	if j.Context.Err() != nil {
-		return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled while it waited; nothing was written")
+		return errCanceled
 	}
 	tx.runner.running <- struct{}{}
 	defer func() { <-tx.runner.running }()
 	ctx, cancel := context.WithCancelCause(j.Context)
 	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel) })
-	err := j.Run(ctx, tx)
+	err := j.run(ctx, tx)
 	validation.Stop()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
