@@ -25,7 +25,7 @@ func directedBy(patch []byte) *directed {
 // runTest expects the test to pass without the patch, and to build and fail with it.
 func (m *mutant) runTest(overlay string) error {
 	began := time.Now()
-	args := []string{"test", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
+	args := []string{"test", "-vet=off", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
 	if out, err := exec.Command("go", append(args, "-v", m.test.pkg)...).CombinedOutput(); err != nil || !ran(m.test.name).Match(out) {
 		return fmt.Errorf("%s does not pass without the bug: %s", m.test.name, out)
 	}

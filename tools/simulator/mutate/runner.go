@@ -164,9 +164,12 @@ func (m *mutant) overlay(files []string) (string, error) {
 	return path, os.WriteFile(path, overlay, 0o600)
 }
 
+// withoutSymbols shortens each link. A panic still names its functions and lines.
+const withoutSymbols = "-ldflags=-s -w"
+
 // build builds a main package over the patched files.
 func (m *mutant) build(overlay, binary, pkg string) error {
-	build := exec.Command("go", "build", "-overlay", overlay, "-o", binary, pkg)
+	build := exec.Command("go", "build", withoutSymbols, "-overlay", overlay, "-o", binary, pkg)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("it does not build: %s", out)
 	}
