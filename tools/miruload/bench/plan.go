@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
@@ -64,6 +65,10 @@ func contenders(c Config) []contender {
 	redis := func(fsync string) func(context.Context) (*cluster.Cluster, error) {
 		return func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Redis(ctx, c.Redis, fsync) }
 	}
+	settings := []string{"--raft-log=disk"}
+	if len(c.Loads) == 0 || slices.ContainsFunc(c.Loads, func(l Load) bool { return l.System == MiruvorLease }) {
+		settings = append(settings, "--reads-lease")
+	}
 	all := []contender{
 		build("miruvor", c.BinDir, MiruvorStream, MiruvorUnary,
 			variant{system: MiruvorRedis, target: "miruvor-redis", connections: 1, works: []string{Put, Get}},
@@ -71,7 +76,7 @@ func contenders(c Config) []contender {
 		{
 			name: "miruvor-settings",
 			start: func(ctx context.Context) (*cluster.Cluster, error) {
-				return cluster.Miruvor(ctx, c.BinDir, "--raft-log=disk", "--reads-lease")
+				return cluster.Miruvor(ctx, c.BinDir, settings...)
 			},
 			ways: []variant{
 				{system: MiruvorDisk, target: "miruvor", connections: 1, works: []string{Put}},

@@ -15,10 +15,11 @@ func newTargets() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "targets",
 		Short: "Measure every performance target, and show which are met",
-		Long: `Compares Miruvor with etcd, Redis and Oxia, then measures large values, a scan
-after deletions, failovers and reads from disk. The report is rewritten as rows
-arrive. Rows of a peer whose server is not found are skipped. The row "disk"
-needs 22 GiB in the directory for temporary files (TMPDIR).`,
+		Long: `Compares Miruvor with etcd, Redis and Oxia, then measures many shards, expiring
+keys, scripts, large values, a scan after deletions, failovers and reads from
+disk. The report is rewritten as rows arrive. Rows of a peer whose server is not
+found are skipped. The directory for temporary files (TMPDIR) must be on a disk,
+and the row "disk" needs 22 GiB in it.`,
 		Args: cobra.MatchAll(cobra.NoArgs, func(*cobra.Command, []string) error { return c.Validate() }),
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {

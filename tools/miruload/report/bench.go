@@ -111,19 +111,10 @@ func cells(b *result.Bench) section {
 			c.System, c.Work, c.Callers,
 			spread(c.Of(result.CPUPerOp), figure), spread(c.Of(result.OpsPerSecond), count),
 			spread(c.Of(result.P50), inMillis), spread(c.Of(result.P99), inMillis), figure(c.Of(result.P999).Median / 1e3),
-			memory(int64(c.Of(result.Memory).Median)), figure(c.Of(result.ClientCPU).Median), failures(c),
+			memory(int64(c.Of(result.Memory).Median)), figure(c.Of(result.ClientCPU).Median), c.Failures(),
 		})
 	}
 	return s
-}
-
-func failures(c *result.Cell) (n int64) {
-	for _, r := range c.Rounds {
-		for _, count := range r.Errors {
-			n += count
-		}
-	}
-	return n
 }
 
 func spread(s result.Spread, write func(float64) string) string {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
 // unmeasured stands for a figure that a run did not yield.
@@ -31,6 +33,14 @@ func Figure(x float64) string { return figure(x) }
 
 // Count writes how many as reports do.
 func Count(x float64) string { return count(x) }
+
+// Ratio writes the median of the rounds, and their range.
+func Ratio(s result.Spread) string {
+	if s.Min == s.Max {
+		return figure(s.Median)
+	}
+	return fmt.Sprintf("%s (%s to %s)", figure(s.Median), figure(s.Min), figure(s.Max))
+}
 
 // figure writes three digits: more would be noise. No cost, time or ratio is
 // exactly 0 if it was measured.

@@ -48,6 +48,21 @@ func (b *Bench) Cell(system, work string, callers int) (*Cell, bool) {
 	return b.Cells[i], true
 }
 
+// Failures counts the operations that failed, in all rounds.
+func (c *Cell) Failures() (n int64) {
+	for _, r := range c.Rounds {
+		for _, count := range r.Errors {
+			n += count
+		}
+	}
+	return n
+}
+
+// AddCost adds a round of which only the CPU time per operation is known, in microseconds.
+func (c *Cell) AddCost(micros float64) {
+	c.Rounds = append(c.Rounds, &Run{CPUPerOp: map[string]float64{Total: micros}})
+}
+
 // Metric picks a figure out of a run.
 type Metric func(*Run) float64
 

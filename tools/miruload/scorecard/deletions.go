@@ -92,10 +92,8 @@ func writeAll(ctx context.Context, kv *client.Client, count int, op func(n int) 
 
 // timeFirstKey pauses, then adds the median latency of some scans to a cell.
 func timeFirstKey(ctx context.Context, kv *client.Client, pause time.Duration, scans int, want []byte, into *result.Cell) error {
-	select {
-	case <-time.After(pause):
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := sleep(ctx, pause); err != nil {
+		return err
 	}
 	var micros []int64
 	for range scans {

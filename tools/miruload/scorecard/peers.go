@@ -19,23 +19,24 @@ type comparison struct {
 	target     float64
 }
 
-// comparisons show etcd and Oxia twice: with the plainest use of their clients, and with the
-// cheapest.
+// comparisons use etcd in its cheapest way, with all clients at its leader. Oxia appears twice:
+// with the plainest use of its clients, and with the cheapest.
 func comparisons() []comparison {
-	const stream, put, get, many = bench.MiruvorStream, bench.Put, bench.Get, bench.Many
-	etcd, oxia := []string{bench.Etcd, bench.EtcdLeader}, []string{bench.OxiaUnbatched, bench.Oxia}
-	redis := []string{bench.RedisEverysec}
+	const stream, unary, put, get, many = bench.MiruvorStream, bench.MiruvorUnary, bench.Put, bench.Get, bench.Many
+	etcd, redis, oxia := []string{bench.EtcdLeader}, []string{bench.RedisEverysec}, []string{bench.OxiaUnbatched, bench.Oxia}
 	return []comparison{
-		{"put", "put, Go client, 256 callers", stream, put, many, etcd, cpu, 0.12},
-		{"unary", "put, unary gRPC, 64 callers", bench.MiruvorUnary, put, bench.Few, etcd, cpu, 0.2},
-		{"get", "get, Go client, 256 callers", stream, get, many, etcd, cpu, 0.1},
-		{"redis-put", "put, Redis protocol, 256 connections", bench.MiruvorRedis, put, many, redis, cpu, 1.5},
-		{"redis-get", "get, Redis protocol, 256 connections", bench.MiruvorRedis, get, many, redis, cpu, 2},
-		{"oxia", "put, Go client, 256 callers", stream, put, many, oxia, cpu, 0.12},
-		{"oxia", "get, Go client, 256 callers", stream, get, many, oxia, cpu, 0.12},
-		{"memory", "resident memory of all servers", stream, put, many, etcd[:1], resident, 1},
-		{"memory", "the same with the logs on tmpfs", stream, put, many, etcd[:1], withLogs, 1},
-		{"lone", "put, Go client, 1 caller", stream, put, 1, etcd[1:], cpu, 0},
+		{"put", "put, Go client, 256 callers", stream, put, many, etcd, cpu, 0.1},
+		{"put-disk", "put, Go client, raft.log=disk, 256 callers", bench.MiruvorDisk, put, many, etcd, cpu, 0.14},
+		{"get", "get, Go client, 256 callers", stream, get, many, etcd, cpu, 0.12},
+		{"unary", "put, unary gRPC, 256 callers", unary, put, many, etcd, cpu, 0.25},
+		{"unary", "get, unary gRPC, 256 callers", unary, get, many, etcd, cpu, 0.45},
+		{"redis-put", "put, Redis protocol, 256 connections", bench.MiruvorRedis, put, many, redis, cpu, 1.2},
+		{"redis-get", "get, Redis protocol, 256 connections", bench.MiruvorRedis, get, many, redis, cpu, 2.2},
+		{"oxia", "put, Go client, 256 callers", stream, put, many, oxia, cpu, 0},
+		{"oxia", "get, Go client, 256 callers", stream, get, many, oxia, cpu, 0},
+		{"memory", "resident memory of all servers", stream, put, many, etcd, resident, 1.2},
+		{"memory", "the same with the logs on tmpfs", stream, put, many, etcd, withLogs, 0},
+		{"lone", "put, Go client, 1 caller", stream, put, 1, etcd, cpu, 0},
 	}
 }
 

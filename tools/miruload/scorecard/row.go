@@ -35,6 +35,8 @@ const mib = 1 << 20
 var (
 	cpu        = quantity{result.CPUPerOp, "us/op"}
 	throughput = quantity{result.OpsPerSecond, "puts/s"}
+	perReplica = quantity{result.CPUPerOp, "us/replica"}
+	duration   = quantity{func(r *result.Run) float64 { return r.Seconds }, "s"}
 	latency    = quantity{result.P50, "us"}
 	resident   = quantity{func(r *result.Run) float64 { return result.Memory(r) / mib }, "MiB"}
 	withLogs   = quantity{func(r *result.Run) float64 { return (result.Memory(r) + float64(r.LogBytes)) / mib }, "MiB"}
@@ -95,17 +97,14 @@ func (r row) verdict() string {
 }
 
 func (r row) cells() []string {
-	ratio, target := report.Figure(r.ratio.Median), "-"
-	if r.ratio.Min != r.ratio.Max {
-		ratio += fmt.Sprintf(" (%s to %s)", report.Figure(r.ratio.Min), report.Figure(r.ratio.Max))
-	}
+	target := "-"
 	switch {
 	case r.atLeast:
 		target = fmt.Sprintf(">= %g", r.target)
 	case r.target > 0:
 		target = fmt.Sprintf("<= %g", r.target)
 	}
-	return []string{r.name, r.work, r.against, cmp.Or(r.ours, "-"), cmp.Or(r.theirs, "-"), ratio, target, r.verdict()}
+	return []string{r.name, r.work, r.against, cmp.Or(r.ours, "-"), cmp.Or(r.theirs, "-"), report.Ratio(r.ratio), target, r.verdict()}
 }
 
 func (r row) String() string { return strings.Join(r.cells(), " | ") }

@@ -11,7 +11,7 @@ import (
 func costing(micros ...float64) *result.Cell {
 	c := &result.Cell{}
 	for _, us := range micros {
-		c.Rounds = append(c.Rounds, &result.Run{CPUPerOp: map[string]float64{result.Total: us}})
+		c.AddCost(us)
 	}
 	return c
 }
@@ -37,6 +37,17 @@ func TestARowIsJudgedByTheMedianOfItsRatios(t *testing.T) {
 	}
 }
 
+// The start of a cluster costs 100 ms. Replicas cost 1 ms each up to 80, and 3 ms beyond.
+func TestTheCostOfANewReplicaExcludesTheRestOfAStart(t *testing.T) {
+	starts := map[int]*result.Cell{}
+	for _, shards := range startSizes {
+		starts[shards] = costing(float64(100_000 + 1000*min(shards, 80) + 3000*max(0, shards-80)))
+	}
+	if got, want := creationRow(starts).String(), "3000 us/replica | 1000 us/replica | 3.00 | <= 1.2 | missed"; !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want it to end in %q", got, want)
+	}
+}
+
 func TestAFailedStudyIsSavedAndTheNextOneRuns(t *testing.T) {
 	c := Defaults()
 	c.BinDir, c.Only, c.Out = t.TempDir(), []string{"failover", "large"}, io.Discard
@@ -56,7 +67,7 @@ func TestAFailedStudyIsSavedAndTheNextOneRuns(t *testing.T) {
 func TestAnUnknownRowIsRefusedWithTheChoices(t *testing.T) {
 	c := Defaults()
 	c.Only = []string{"puts"}
-	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "redis-get, oxia, memory, lone, large") {
+	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "redis-get, oxia, memory, lone, shards") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -3,6 +3,7 @@ package scorecard
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/plural"
@@ -11,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/failover"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/scripts"
 )
 
 // study starts its own clusters and adds rows to the table.
@@ -19,9 +21,33 @@ type study struct {
 	measure func(*run, context.Context) error
 }
 
-// studies need no peer. The longest comes last.
+// studies lists the longest last.
 func studies() []study {
-	return []study{{"large", (*run).large}, {"deletions", (*run).deletions}, {"failover", (*run).failover}, {"disk", (*run).disk}}
+	return []study{
+		{"shards", (*run).shards},
+		{"create", (*run).create},
+		{"expiry", (*run).expiry},
+		{"limiter", (*run).limiter},
+		{"large", (*run).large},
+		{"deletions", (*run).deletions},
+		{"failover", (*run).failover},
+		{"disk", (*run).disk},
+	}
+}
+
+func (r *run) limiter(ctx context.Context) error {
+	limiter := row{name: "limiter", work: "rate limiter in Lua, 10,000 keys, 64 connections", against: "Redis, WAIT 1", target: 3}
+	if _, err := exec.LookPath(r.Redis); err != nil {
+		r.notes = append(r.notes, fmt.Sprintf("The rate limiter was not measured: %v.", err))
+		r.rows = append(r.rows, limiter.compare(cpu, nil, nil))
+		return nil
+	}
+	ours, theirs, err := scripts.Limiter(ctx, scripts.Config{BinDir: r.BinDir, Redis: r.Redis, Callers: 64, Duration: r.Window, Out: r.Out}, r.Rounds)
+	if err != nil {
+		return err
+	}
+	r.rows = append(r.rows, limiter.compare(cpu, ours, theirs))
+	return nil
 }
 
 // large gives each load a new cluster, so that none pays for the compactions of another.

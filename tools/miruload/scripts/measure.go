@@ -22,8 +22,10 @@ type workload struct {
 	call func(ctx context.Context, p redis.Pipeliner, key string)
 }
 
+var limiterOnManyKeys = workload{"rate limiter, 10,000 keys", 10_000, limit}
+
 var workloads = []workload{
-	{"rate limiter, 10,000 keys", 10_000, limit},
+	limiterOnManyKeys,
 	{"rate limiter, one key", 1, limit},
 	{"MULTI of two writes", 10_000, multi},
 }

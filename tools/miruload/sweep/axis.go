@@ -11,8 +11,9 @@ import (
 type axis struct {
 	name, unit string
 	points     []int
-	load       func(*load.Config, int)
-	flags      func(int) []string // nil: one cluster serves all points
+	callers    int                     // 0 if they are varied
+	load       func(*load.Config, int) // nil: the load stays
+	flags      func(int) []string      // nil: one cluster serves all points
 	// asked compares the cost at two points; nil if nothing is asked of it.
 	asked *growth
 }
@@ -38,13 +39,12 @@ func axes() []axis {
 			load: func(c *load.Config, n int) { c.Callers = n },
 		},
 		{
-			name: "shards", unit: "shards", points: []int{1, 4, 8, 16, 64, 256},
-			load:  func(c *load.Config, _ int) { c.Callers = many },
+			name: "shards", unit: "shards", points: []int{1, 4, 8, 16, 64, 256}, callers: many,
 			flags: func(n int) []string { return []string{fmt.Sprintf("--shards=%d", n)} },
 			asked: &growth{8, 64, 1.3},
 		},
 		{
-			name: "value", unit: "bytes of a value", points: []int{16, 128, 1 << 10, 8 << 10, 64 << 10},
+			name: "value", unit: "bytes of a value", points: []int{16, 128, 1 << 10, 8 << 10, 64 << 10}, callers: callers,
 			load: func(c *load.Config, n int) {
 				c.ValueBytes = n
 				// The same bytes for every size: a fifth of a gigabyte.
@@ -52,7 +52,7 @@ func axes() []axis {
 			},
 		},
 		{
-			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000},
+			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000}, callers: callers,
 			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
 			// Each point has its own cluster, so that it inherits no data from smaller ones.
 			flags: func(int) []string { return nil },

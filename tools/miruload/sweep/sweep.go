@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,36 +15,24 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// works are done at each point.
-func works() []string { return []string{"put", "get"} }
-
 // Run varies one thing after the other.
 func Run(ctx context.Context, c Config) (*result.Study, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
+	began := time.Now()
+	all, err := measureAxes(ctx, c)
+	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
+	c = c.withDefaults()
 	s := &result.Study{
 		Title: "How cost grows",
 		Intro: []string{
-			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, %s of the Go client (%d where shards are varied), 16 shards, three stores and a router. ",
-				report.Count(keys), valueBytes, plural.Of(callers, "caller"), many) +
-				"Cost is user and system CPU time of all server processes per operation.",
-			fmt.Sprintf("Each point was measured for %v, %s; medians count. The client runs on the same cores.", c.Window, plural.Of(c.Rounds, "time")),
+			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, the Go client, 16 shards, three stores and a router. ",
+				report.Count(keys), valueBytes) + "Cost is user and system CPU time of all server processes per operation.",
+			fmt.Sprintf("Each point was measured for %v, %s; medians count. Ratios are taken round by round. The client runs on the same cores.",
+				c.Window, plural.Of(c.Rounds, "time")),
 		},
 	}
-	for _, a := range axes() {
-		if !slices.Contains(c.Only, a.name) {
-			continue
-		}
-		if c.Most > 0 {
-			a.points = slices.DeleteFunc(a.points, func(n int) bool { return n > c.Most })
-		}
-		m := measurement{Config: c, axis: a, cells: map[cell]*result.Cell{}}
-		if err := m.measure(ctx); err != nil {
-			return nil, err
-		}
+	for _, m := range all {
 		s.Tables = append(s.Tables, m.table())
 		s.Charts = append(s.Charts, m.charts()...)
 	}
@@ -51,28 +40,76 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	return s, nil
 }
 
+// Cells holds the rounds of each workload at each point.
+type Cells map[At]*result.Cell
+
+// At is one workload at one point.
+type At struct {
+	Mix   string
+	Point int
+}
+
+// Measure varies one thing, and returns the figures instead of a report.
+func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
+	c.Only = []string{varied}
+	all, err := measureAxes(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return all[0].cells, nil
+}
+
+func measureAxes(ctx context.Context, c Config) (all []*measurement, _ error) {
+	c = c.withDefaults()
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	for _, a := range axes() {
+		if !slices.Contains(c.Only, a.name) {
+			continue
+		}
+		m := newMeasurement(c, a)
+		if err := m.measure(ctx); err != nil {
+			return nil, err
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
 // measurement is one axis under way.
 type measurement struct {
 	Config
 	axis  axis
-	cells map[cell]*result.Cell
+	cells Cells
 }
 
-// cell is one work at one point.
-type cell struct {
-	work  string
-	point int
+func newMeasurement(c Config, a axis) *measurement {
+	if len(c.Points) > 0 {
+		a.points = slices.Sorted(slices.Values(c.Points))
+	}
+	if c.Most > 0 {
+		a.points = slices.DeleteFunc(a.points, func(n int) bool { return n > c.Most })
+	}
+	if a.callers > 0 {
+		a.callers = cmp.Or(c.Callers, a.callers)
+	}
+	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
+// measure rotates the order of the clusters between rounds.
 func (m *measurement) measure(ctx context.Context) error {
-	for range m.Rounds {
+	points := m.axis.points
+	for round := range m.Rounds {
+		fmt.Fprintf(m.Out, "round %d of %d: %s\n", round+1, m.Rounds, m.axis.unit)
 		if m.axis.flags == nil {
-			if err := m.on(ctx, nil, m.axis.points); err != nil {
+			if err := m.on(ctx, nil, points); err != nil {
 				return err
 			}
 			continue
 		}
-		for _, point := range m.axis.points {
+		for i := range points {
+			point := points[(round+i)%len(points)]
 			if err := m.on(ctx, m.axis.flags(point), []int{point}); err != nil {
 				return err
 			}
@@ -89,7 +126,7 @@ func (m *measurement) on(ctx context.Context, flags []string, points []int) erro
 	}
 	defer running.Stop()
 	for _, point := range points {
-		for i, work := range works() {
+		for i, work := range m.Mixes {
 			if err := m.point(ctx, running, point, work, i == 0); err != nil {
 				return fmt.Errorf("%d %s, %s: %w", point, m.axis.unit, work, err)
 			}
@@ -106,10 +143,12 @@ func (m *measurement) point(ctx context.Context, on *cluster.Cluster, point int,
 	defer kv.Close()
 	c := load.Config{
 		Target: "miruvor", Connections: []target.KV{kv}, Servers: on.Processes,
-		Mix: work, Keys: keys, ValueBytes: valueBytes, Callers: callers,
+		Mix: work, Keys: keys, ValueBytes: valueBytes, Callers: m.axis.callers,
 		Warmup: m.Window / 4, Duration: m.Window,
 	}
-	m.axis.load(&c, point)
+	if m.axis.load != nil {
+		m.axis.load(&c, point)
+	}
 	if fill {
 		if err := m.fill(ctx, c); err != nil {
 			return err
@@ -123,12 +162,12 @@ func (m *measurement) point(ctx context.Context, on *cluster.Cluster, point int,
 	if err != nil {
 		return err
 	}
-	at := cell{work, point}
+	at := At{work, point}
 	if m.cells[at] == nil {
-		m.cells[at] = &result.Cell{Work: work, Callers: c.Callers}
+		m.cells[at] = &result.Cell{System: fmt.Sprintf("%d %s", point, m.axis.unit), Work: work, Callers: c.Callers}
 	}
 	m.cells[at].Rounds = append(m.cells[at].Rounds, r)
-	fmt.Fprintf(m.Out, "%-32s %-4s %8.0f ops/s  %7.1f us/op  p99 %7.2f ms\n",
+	fmt.Fprintf(m.Out, "%-32s %-6s %8.0f ops/s  %7.1f us/op  p99 %7.2f ms\n",
 		fmt.Sprintf("%s %s", report.Count(float64(point)), m.axis.unit), work,
 		r.OpsPerSecond, result.CPUPerOp(r), result.P99(r)/1e3)
 	return nil
@@ -147,18 +186,24 @@ func (m *measurement) fill(ctx context.Context, c load.Config) error {
 func (m *measurement) table() result.Table {
 	t := result.Table{
 		Title: "Cost by " + m.axis.unit, Intro: m.verdict(), Numbers: 0,
-		Header: []string{m.axis.unit, "work", "server CPU us/op", "client CPU us/op", "ops/s", "p50 ms", "p99 ms", "memory MiB", "others' CPU %"},
+		Header: []string{
+			m.axis.unit, "work", "server CPU us/op", "ratio to the first", "client CPU us/op", "ops/s", "p50 ms", "p99 ms", "memory MiB", "others' CPU %", "errors",
+		},
+	}
+	if m.axis.callers > 0 {
+		t.Title += ", " + plural.Of(m.axis.callers, "caller")
 	}
 	others := func(r *result.Run) float64 { return r.OtherCPUPercent }
-	for _, work := range works() {
+	for _, work := range m.Mixes {
 		for _, point := range m.axis.points {
-			c := m.cells[cell{work, point}]
+			c := m.cells[At{work, point}]
 			of := func(metric result.Metric) float64 { return c.Of(metric).Median }
+			growth := c.Ratio(result.CPUPerOp, m.cells[At{work, m.axis.points[0]}], result.CPUPerOp)
 			t.Rows = append(t.Rows, []string{
 				report.Count(float64(point)), work,
-				report.Figure(of(result.CPUPerOp)), report.Figure(of(result.ClientCPU)), report.Count(of(result.OpsPerSecond)),
+				report.Figure(of(result.CPUPerOp)), report.Ratio(growth), report.Figure(of(result.ClientCPU)), report.Count(of(result.OpsPerSecond)),
 				report.Figure(of(result.P50) / 1e3), report.Figure(of(result.P99) / 1e3),
-				report.Count(of(result.Memory) / (1 << 20)), report.Count(of(others)),
+				report.Count(of(result.Memory) / (1 << 20)), report.Count(of(others)), report.Count(float64(c.Failures())),
 			})
 		}
 	}
@@ -172,8 +217,8 @@ func (m *measurement) verdict() string {
 		return ""
 	}
 	var text string
-	for _, work := range works() {
-		from, to := m.cells[cell{work, asked.from}], m.cells[cell{work, asked.to}]
+	for _, work := range m.Mixes {
+		from, to := m.cells[At{work, asked.from}], m.cells[At{work, asked.to}]
 		if from == nil || to == nil {
 			continue
 		}
@@ -192,9 +237,9 @@ func (m *measurement) charts() []result.Chart {
 	cost := result.Chart{Title: "Server CPU by " + m.axis.unit, X: m.axis.unit, Y: "us per operation", LogX: true, LogY: true}
 	speed := result.Chart{Title: "Throughput by " + m.axis.unit, X: m.axis.unit, Y: "operations per second", LogX: true}
 	tail := result.Chart{Title: "Latency by " + m.axis.unit, X: m.axis.unit, Y: "milliseconds", LogX: true, LogY: true}
-	for _, work := range works() {
+	for _, work := range m.Mixes {
 		for _, point := range m.axis.points {
-			c, x := m.cells[cell{work, point}], float64(point)
+			c, x := m.cells[At{work, point}], float64(point)
 			cost.Add(work, x, c.Of(result.CPUPerOp).Median)
 			speed.Add(work, x, c.Of(result.OpsPerSecond).Median)
 			tail.Add(work+" p50", x, c.Of(result.P50).Median/1e3)

@@ -2,6 +2,8 @@ package sweep
 
 import (
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,17 +13,26 @@ import (
 
 // measured is a measurement of puts that cost as much as told at each point.
 func measured(name string, cost map[int]float64) *measurement {
-	m := &measurement{cells: map[cell]*result.Cell{}}
-	for _, a := range axes() {
-		if a.name == name {
-			m.axis = a
-		}
-	}
+	all := axes()
+	a := all[slices.IndexFunc(all, func(a axis) bool { return a.name == name })]
+	m := newMeasurement(Config{Points: slices.Collect(maps.Keys(cost)), Mixes: []string{"put"}, Callers: 48}, a)
 	for point, us := range cost {
-		r := &result.Run{CPUPerOp: map[string]float64{result.Total: us}}
-		m.cells[cell{"put", point}] = &result.Cell{Rounds: []*result.Run{r}}
+		c := &result.Cell{}
+		c.AddCost(us)
+		m.cells[At{"put", point}] = c
 	}
 	return m
+}
+
+func TestChosenPointsAreComparedWithTheLowest(t *testing.T) {
+	table := measured("shards", map[int]float64{128: 30, 16: 20, 32: 22}).table()
+	got := []string{table.Title}
+	for _, row := range table.Rows {
+		got = append(got, row[0]+": "+row[3])
+	}
+	if want := []string{"Cost by shards, 48 callers", "16: 1.00", "32: 1.10", "128: 1.50"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestGrowthComparesTheTwoSelectedPoints(t *testing.T) {
@@ -42,6 +53,7 @@ func TestGrowthComparesTheTwoSelectedPoints(t *testing.T) {
 func TestInvalidSweepsAreRefused(t *testing.T) {
 	for what, c := range map[string]Config{
 		"weather": {Only: []string{"weather"}}, "rounds": {Rounds: 21}, "window": {Window: time.Microsecond}, "at most": {Most: -1},
+		"--only": {Points: []int{16}}, "points": {Only: []string{"shards"}, Points: []int{0}}, "ycsb-a": {Mixes: []string{"fly"}},
 	} {
 		c.Out = io.Discard
 		if _, err := Run(t.Context(), c); err == nil || !strings.Contains(err.Error(), what) {
