@@ -72,6 +72,7 @@ BENCH_SECONDS ?= 900
 # The studies that run etcd, and their flags.
 STUDY_FLAGS_bench   = --etcd $(ETCD) --budget $(BENCH_SECONDS)s
 STUDY_FLAGS_targets = --etcd $(ETCD)
+STUDY_FLAGS_overview = --etcd $(ETCD)
 STUDY_FLAGS_watch   = --etcd $(ETCD)
 STUDY_FLAGS_transactions = --etcd $(ETCD)
 # What `make bench-diff` compares: benchmarks by name, BENCH_COUNT times for
@@ -289,7 +290,7 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 ##@ Measure
 .PHONY: bench bench-diff microbench
 
-bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: targets, sweep, big, scan, scripts, transactions, collections, failover, watch or recording.
+bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, scan, scripts, transactions, collections, failover, watch or recording.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).

@@ -26,43 +26,44 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	if len(all) == 0 {
 		return nil, errors.New("nothing to measure: build the binaries with make build")
 	}
-	begin := time.Now()
-	b := &bench{Config: c, clock: newClock(begin, c.Budget, c.Rounds, all), cells: map[Load]*result.Cell{}}
-	if least := b.clock.least(); c.Window == 0 && least > c.Budget {
+	b := newBench(c, all, missing)
+	if err := b.resume(); err != nil {
+		return nil, err
+	}
+	visits := b.visits(all)
+	b.clock = newClock(b.began, c.Budget, visits)
+	if least := b.clock.needs(minWindow); c.Window == 0 && least > c.Budget {
 		return nil, fmt.Errorf("%v is too short: %s of %s would take %v at least", c.Budget, plural.Of(c.Rounds, "round"), plural.Of(len(all), "contender"), least)
 	}
-	b.out = &result.Bench{
-		Format: result.Format, Version: version.Release() + " " + version.Commit(),
-		Started: begin.UTC().Truncate(time.Second), Machine: result.ThisMachine(), Notes: missing,
+	for _, text := range missing {
+		fmt.Fprintln(b.Out, text)
 	}
-	b.initCells(all)
-	for round := range c.Rounds {
-		for i := range all {
-			if err := b.measure(ctx, round, all[(round+i)%len(all)]); err != nil {
-				return nil, err
-			}
-		}
-		if c.AfterRound != nil {
-			if err := c.AfterRound(b.out); err != nil {
-				return nil, err
-			}
+	for _, v := range visits {
+		if err := b.measure(ctx, v); err != nil {
+			return nil, err
 		}
 	}
 	b.out.Verdicts = judge(b.out)
-	b.out.Seconds = time.Since(begin).Seconds()
 	return b.out, nil
 }
 
 // bench is a Run under way.
 type bench struct {
 	Config
-	clock *clock
-	out   *result.Bench
-	cells map[Load]*result.Cell
+	began  time.Time
+	before float64 // the seconds that earlier runs took
+	clock  *clock
+	out    *result.Bench
+	cells  map[Load]*result.Cell
 }
 
-// initCells makes an empty cell for each job, in the order of the report.
-func (b *bench) initCells(all []contender) {
+// newBench makes an empty cell for each job, in the order of the report.
+func newBench(c Config, all []contender, notes []string) *bench {
+	b := &bench{Config: c, began: time.Now(), cells: map[Load]*result.Cell{}}
+	b.out = &result.Bench{
+		Format: result.Format, Version: version.Release() + " " + version.Commit(),
+		Started: b.began.UTC().Truncate(time.Second), Machine: result.ThisMachine(), Notes: notes,
+	}
 	for _, one := range all {
 		for _, j := range one.jobs() {
 			cell := &result.Cell{System: j.system, Work: j.work, Callers: j.callers}
@@ -70,18 +71,69 @@ func (b *bench) initCells(all []contender) {
 			b.out.Cells = append(b.out.Cells, cell)
 		}
 	}
+	return b
 }
 
-// measure starts one contender, measures all its jobs, and stops it.
-func (b *bench) measure(ctx context.Context, round int, one contender) error {
-	fmt.Fprintf(b.Out, "round %d of %d: %s\n", round+1, b.Rounds, one.name)
-	running, err := one.start(ctx)
+// resume takes over all earlier results, also those of loads that this run leaves out.
+func (b *bench) resume() error {
+	if b.Earlier == nil {
+		return nil
+	}
+	for _, old := range b.Earlier.Cells {
+		for _, r := range old.Rounds {
+			if l := r.Load; l.Keys != b.Keys || l.KeyBytes != b.KeyBytes || l.ValueBytes != b.ValueBytes || r.Seconds != b.Window.Seconds() {
+				return fmt.Errorf("the earlier rounds had %d keys of %d B, values of %d B and a window of %g s: give the same, or do not resume",
+					l.Keys, l.KeyBytes, l.ValueBytes, r.Seconds)
+			}
+		}
+		if cell := b.cells[Load{old.System, old.Work, old.Callers}]; cell != nil {
+			cell.Rounds = old.Rounds
+		} else {
+			b.out.Cells = append(b.out.Cells, old)
+		}
+	}
+	if b.Earlier.Version != b.out.Version {
+		b.note("Some rounds were measured by another build than %s.", b.Earlier.Version)
+	}
+	b.before = b.Earlier.Seconds
+	b.out.Version = b.Earlier.Version
+	b.out.Started = b.Earlier.Started
+	b.out.Seconds = b.before
+	return nil
+}
+
+// visit is one start of a contender, and the jobs that it then serves.
+type visit struct {
+	round int
+	of    contender
+	jobs  []job
+}
+
+// visits lists what is still to be measured. The order of the contenders rotates between rounds.
+func (b *bench) visits(all []contender) (visits []visit) {
+	for round := range b.Rounds {
+		for i := range all {
+			one := all[(round+i)%len(all)]
+			jobs := slices.DeleteFunc(one.jobs(), func(j job) bool { return len(b.cells[j.key()].Rounds) > round })
+			if len(jobs) > 0 {
+				visits = append(visits, visit{round, one, jobs})
+			}
+		}
+	}
+	return visits
+}
+
+// measure starts one contender, measures its jobs, and stops it.
+func (b *bench) measure(ctx context.Context, v visit) error {
+	left := b.clock.needs(cmp.Or(b.Window, b.clock.window(time.Now()))).Round(time.Second)
+	fmt.Fprintf(b.Out, "round %d of %d: %s (%s to go, about %v)\n", v.round+1, b.Rounds, v.of.name, plural.Of(b.clock.jobs, "load"), left)
+	running, err := v.of.start(ctx)
 	if err != nil {
 		return err
 	}
 	defer running.Stop()
 	b.clock.starts--
-	for i, j := range one.jobs() {
+	for i, j := range v.jobs {
 		r, err := b.job(ctx, running, j, i == 0 && !b.NoFill)
 		b.clock.jobs--
 		if errors.Is(err, errNotServed) {
@@ -92,12 +144,23 @@ func (b *bench) measure(ctx context.Context, round int, one contender) error {
 			return fmt.Errorf("%s: %w", j, err)
 		}
 		r.LogBytes = running.LogBytes()
-		cell := b.cells[j.key()]
-		cell.Rounds = append(cell.Rounds, r)
-		fmt.Fprintf(b.Out, "  %-48s %8.0f ops/s  %6.1f us/op  p50 %6.2f ms  p99 %6.2f ms\n", j,
-			r.OpsPerSecond, r.CPUPerOp[result.Total], result.P50(r)/1e3, result.P99(r)/1e3)
+		if err := b.record(j, r); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+func (b *bench) record(j job, r *result.Run) error {
+	cell := b.cells[j.key()]
+	cell.Rounds = append(cell.Rounds, r)
+	b.out.Seconds = b.before + time.Since(b.began).Seconds()
+	fmt.Fprintf(b.Out, "  %-48s %8.0f ops/s  %7.1f us/op  p50 %6.2f ms  p99 %6.2f ms\n", j,
+		r.OpsPerSecond, r.CPUPerOp[result.Total], result.P50(r)/1e3, result.P99(r)/1e3)
+	if b.Save == nil {
+		return nil
+	}
+	return b.Save(b.out)
 }
 
 // errNotServed means that a cluster does not serve a target's protocol.
@@ -130,18 +193,20 @@ func (b *bench) job(ctx context.Context, on *cluster.Cluster, j job, fill bool) 
 		}
 		connections = append(connections, kv)
 	}
-	l, err := load.New(load.Config{
+	window := cmp.Or(b.Window, b.clock.window(time.Now()))
+	c := load.Config{
 		Target: j.target, Connections: connections, Servers: on.Processes,
 		Mix: j.work, Keys: b.Keys, KeyBytes: b.KeyBytes, ValueBytes: b.ValueBytes,
-		Callers: j.callers, Warmup: warmup, Duration: cmp.Or(b.Window, b.clock.window(time.Now())),
-	})
-	if err != nil {
-		return nil, err
+		Callers: j.callers, Warmup: warmupFor(window), Duration: window,
 	}
 	if fill {
-		if err := l.Fill(ctx); err != nil {
+		if err := load.Preload(ctx, c); err != nil {
 			return nil, err
 		}
+	}
+	l, err := load.New(c)
+	if err != nil {
+		return nil, err
 	}
 	return l.Run(ctx)
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -10,11 +11,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
+func oneRound(all []contender) []visit { return newBench(Config{Rounds: 1}, all, nil).visits(all) }
+
 func TestABenchStaysWithinItsTimeBudget(t *testing.T) {
 	all := contenders(Config{})
 	for _, budget := range []time.Duration{3 * time.Minute, 15 * time.Minute, time.Hour} {
 		now := time.Unix(0, 0)
-		c := newClock(now, budget, 1, all)
+		c := newClock(now, budget, oneRound(all))
 		deadline := now.Add(budget)
 		for _, one := range all {
 			now = now.Add(overhead)
@@ -40,7 +43,7 @@ func TestABenchStaysWithinItsTimeBudget(t *testing.T) {
 // A slow start shortens the measurements and does not move the deadline.
 func TestALateStartShortensTheWindows(t *testing.T) {
 	now := time.Unix(0, 0)
-	c := newClock(now, 5*time.Minute, 1, contenders(Config{}))
+	c := newClock(now, 5*time.Minute, oneRound(contenders(Config{})))
 	if early, late := c.window(now), c.window(now.Add(time.Minute)); late >= early {
 		t.Errorf("%v, a minute later %v", early, late)
 	}
@@ -76,17 +79,48 @@ func TestOnlyTheSelectionIsMeasured(t *testing.T) {
 	}
 }
 
-// initCells must give every job a cell of its own, or rounds of two loads would mix.
+// Every job needs a cell of its own, or rounds of two loads would mix.
 func TestEveryLoadHasItsCell(t *testing.T) {
-	b := &bench{out: &result.Bench{}, cells: map[Load]*result.Cell{}}
 	all := contenders(Config{})
-	b.initCells(all)
+	b := newBench(Config{}, all, nil)
 	jobs := 0
 	for _, one := range all {
 		jobs += len(one.jobs())
 	}
 	if len(b.cells) != jobs || len(b.out.Cells) != jobs {
 		t.Errorf("%d jobs, %d cells, %d of them reported", jobs, len(b.cells), len(b.out.Cells))
+	}
+}
+
+func TestAResumedBenchMeasuresOnlyTheMissingRounds(t *testing.T) {
+	c := Config{Etcd: "true", Redis: "true", Rounds: 2, Window: time.Second}.withDefaults()
+	c.Loads = []Load{{Etcd, Put, 1}, {Etcd, Get, 1}, {RedisEverysec, Put, 1}}
+	run := &result.Run{Seconds: 1, Load: result.Load{Keys: c.Keys, KeyBytes: c.KeyBytes, ValueBytes: c.ValueBytes}}
+	c.Earlier = &result.Bench{Cells: []*result.Cell{
+		{System: Etcd, Work: Put, Callers: 1, Rounds: []*result.Run{run, run}},
+		{System: Etcd, Work: Get, Callers: 1, Rounds: []*result.Run{run}},
+		{System: Oxia, Work: Get, Callers: 1, Rounds: []*result.Run{run}},
+	}}
+	all, _ := c.chosen()
+	b := newBench(c, all, nil)
+	if err := b.resume(); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, v := range b.visits(all) {
+		for _, j := range v.jobs {
+			got = append(got, fmt.Sprint(v.round, " ", v.of.name, " ", j.work))
+		}
+	}
+	if want := []string{"0 redis-everysec put", "1 redis-everysec put", "1 etcd get"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if _, ok := b.out.Cell(Oxia, Get, 1); !ok {
+		t.Error("the results of a load that is left out are lost")
+	}
+	c.Window *= 2
+	if err := newBench(c, all, nil).resume(); err == nil || !strings.Contains(err.Error(), "a window of 1 s") {
+		t.Errorf("resumed with another window: %v", err)
 	}
 }
 

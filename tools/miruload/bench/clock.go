@@ -24,11 +24,10 @@ type clock struct {
 	jobs     int // still to be measured
 }
 
-func newClock(now time.Time, budget time.Duration, rounds int, all []contender) *clock {
-	c := &clock{deadline: now.Add(budget)}
-	for _, one := range all {
-		c.starts += rounds
-		c.jobs += rounds * len(one.jobs())
+func newClock(now time.Time, budget time.Duration, visits []visit) *clock {
+	c := &clock{deadline: now.Add(budget), starts: len(visits)}
+	for _, v := range visits {
+		c.jobs += len(v.jobs)
 	}
 	return c
 }
@@ -40,7 +39,15 @@ func (c *clock) window(now time.Time) time.Duration {
 	return min(max(each, minWindow), maxWindow).Truncate(10 * time.Millisecond)
 }
 
-// least is the shortest time that the whole can take.
-func (c *clock) least() time.Duration {
-	return time.Duration(c.starts)*overhead + time.Duration(c.jobs)*(minWindow+warmup+between)
+// needs is how long the remaining jobs take if each is measured for the window.
+func (c *clock) needs(window time.Duration) time.Duration {
+	return time.Duration(c.starts)*overhead + time.Duration(c.jobs)*(window+warmupFor(window)+between)
+}
+
+// warmupFor shortens the warm-up of trial runs, whose windows are too short for figures anyway.
+func warmupFor(window time.Duration) time.Duration {
+	if window < minWindow {
+		return window
+	}
+	return warmup
 }

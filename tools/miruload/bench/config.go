@@ -32,8 +32,10 @@ type Config struct {
 	Window time.Duration
 	// NoFill starts the loads on empty stores.
 	NoFill bool
-	// AfterRound, if set, receives the results so far.
-	AfterRound func(*result.Bench) error
+	// Earlier holds the results of another run. Only the rounds that it lacks are measured.
+	Earlier *result.Bench
+	// Save, if set, receives the results so far after each load.
+	Save func(*result.Bench) error
 	// Only names the contenders to measure. Empty means all.
 	Only []string
 	// Budget bounds the whole. Default 15 minutes.
@@ -79,6 +81,9 @@ func (c Config) validate() error {
 	}
 	if c.Rounds < 1 || c.Rounds > maxRounds {
 		return fmt.Errorf("%d rounds: choose 1 to %d", c.Rounds, maxRounds)
+	}
+	if c.Window != 0 && c.Window < 100*time.Millisecond {
+		return fmt.Errorf("a window of %v: choose 100ms at least", c.Window)
 	}
 	return nil
 }

@@ -18,6 +18,19 @@ const fillAttempts = 20
 // fillPause passes between attempts, times the number of those made.
 const fillPause = 50 * time.Millisecond
 
+// preloaders is enough callers to fill a store quickly.
+const preloaders = 256
+
+// Preload writes the keys of a load that does not verify, however few callers it has.
+func Preload(ctx context.Context, c Config) error {
+	c.Callers = max(c.Callers, preloaders)
+	l, err := New(c)
+	if err != nil {
+		return err
+	}
+	return l.Fill(ctx)
+}
+
 // Fill writes all keys. With Verify the load that follows knows of them.
 func (l *Load) Fill(ctx context.Context) error {
 	var next atomic.Uint64

@@ -124,8 +124,8 @@ func spread(s result.Spread, write func(float64) string) string {
 	return fmt.Sprintf("%s (%s-%s)", write(s.Median), write(s.Min), write(s.Max))
 }
 
-// preamble describes the machine and the limits of the measurement.
-func preamble(b *result.Bench) []string {
+// Preamble describes the machine and the limits of the measurement.
+func Preamble(b *result.Bench) []string {
 	rounds, others := 0, 0.0
 	for _, c := range b.Cells {
 		rounds = max(rounds, len(c.Rounds))

@@ -47,7 +47,7 @@ type pageTable struct {
 
 // BenchHTML writes a bench as one HTML file.
 func BenchHTML(out io.Writer, b *result.Bench) error {
-	p := page{Title: title, Preamble: preamble(b)}
+	p := page{Title: title, Preamble: Preamble(b)}
 	for _, s := range sections(b) {
 		p.Tables = append(p.Tables, pageTable{s.title, s.intro, s.header, s.rows, s.firstNumber - 1})
 	}

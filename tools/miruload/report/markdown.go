@@ -16,7 +16,7 @@ const title = "Miruvor beside its peers: a benchmark"
 // Markdown writes a bench as one Markdown document.
 func Markdown(out io.Writer, b *result.Bench) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "# %s\n\n%s\n", title, strings.Join(preamble(b), "\n\n"))
+	fmt.Fprintf(&text, "# %s\n\n%s\n", title, strings.Join(Preamble(b), "\n\n"))
 	for _, s := range sections(b) {
 		fmt.Fprintf(&text, "\n## %s\n\n%s\n\n%s\n", s.title, s.intro, s.table().RenderMarkdown())
 	}

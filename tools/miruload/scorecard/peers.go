@@ -57,7 +57,7 @@ func (r *run) peers(ctx context.Context) error {
 	_, err := bench.Run(ctx, bench.Config{
 		BinDir: r.BinDir, Etcd: r.Etcd, Redis: r.Redis, Oxia: r.Oxia,
 		Loads: loads, Rounds: r.Rounds, Window: r.Window, Keys: r.Keys, Out: r.Out,
-		AfterRound: func(b *result.Bench) error {
+		Save: func(b *result.Bench) error {
 			r.rows, r.notes = rowsOf(selected, b), slices.Clone(b.Notes)
 			return r.Save(r.table())
 		},

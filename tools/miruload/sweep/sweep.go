@@ -150,7 +150,7 @@ func (m *measurement) point(ctx context.Context, on *cluster.Cluster, point int,
 		m.axis.load(&c, point)
 	}
 	if fill {
-		if err := m.fill(ctx, c); err != nil {
+		if err := load.Preload(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -171,16 +171,6 @@ func (m *measurement) point(ctx context.Context, on *cluster.Cluster, point int,
 		fmt.Sprintf("%s %s", report.Count(float64(point)), m.axis.unit), work,
 		r.OpsPerSecond, result.CPUPerOp(r), result.P99(r)/1e3)
 	return nil
-}
-
-// fill writes the keys, with as many callers as make it quick.
-func (m *measurement) fill(ctx context.Context, c load.Config) error {
-	c.Callers = max(c.Callers, callers)
-	l, err := load.New(c)
-	if err != nil {
-		return err
-	}
-	return l.Fill(ctx)
 }
 
 func (m *measurement) table() result.Table {

@@ -1,0 +1,62 @@
+// Package overview lists the loads behind the manual's main figures, and turns a bench of them
+// into compact tables and a chart. The package bench does the measuring.
+package overview
+
+import "github.com/miruvor/miruvor/tools/miruload/bench"
+
+// system is a row of the tables and a bar of the chart.
+type system struct {
+	name  string // in the bench
+	label string
+	ours  bool
+	// brief systems are measured only where the chart needs them.
+	brief bool
+}
+
+var systems = []system{
+	{name: bench.MiruvorStream, label: "Miruvor, Go client", ours: true},
+	{name: bench.MiruvorDisk, label: "Miruvor, Go client, raft.log=disk", ours: true},
+	{name: bench.MiruvorUnary, label: "Miruvor, unary gRPC", ours: true, brief: true},
+	{name: bench.MiruvorRedis, label: "Miruvor, Redis protocol", ours: true, brief: true},
+	{name: bench.EtcdLeader, label: "etcd, at its leader"},
+	{name: bench.RedisEverysec, label: "Redis, WAIT 1"},
+}
+
+var (
+	works   = []string{bench.Put, bench.Get}
+	callers = []int{1, bench.Few, bench.Many}
+)
+
+const (
+	chartCallers = bench.Many
+	ycsbCallers  = bench.Few
+	scans        = "ycsb-e"
+)
+
+var ycsb = []struct{ mix, label string }{
+	{"ycsb-a", "A: 50 % updates"},
+	{"ycsb-b", "B: 5 % updates"},
+	{"ycsb-c", "C: only reads"},
+	{"ycsb-d", "D: reads of new keys"},
+	{scans, "E: short scans"},
+	{"ycsb-f", "F: read-modify-write"},
+}
+
+// Loads lists what the overview measures, in order.
+func Loads() (loads []bench.Load) {
+	for _, s := range systems {
+		for _, work := range works {
+			for _, n := range callers {
+				if !s.brief || n == chartCallers {
+					loads = append(loads, bench.Load{System: s.name, Work: work, Callers: n})
+				}
+			}
+		}
+		for _, y := range ycsb {
+			if !s.brief && (s.name != bench.RedisEverysec || y.mix != scans) {
+				loads = append(loads, bench.Load{System: s.name, Work: y.mix, Callers: ycsbCallers})
+			}
+		}
+	}
+	return loads
+}

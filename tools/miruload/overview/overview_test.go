@@ -1,0 +1,80 @@
+package overview_test
+
+import (
+	"encoding/xml"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/tools/miruload/bench"
+	"github.com/miruvor/miruvor/tools/miruload/overview"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// measured has three rounds of every load. etcd costs four times as much as the others.
+func measured() *result.Bench {
+	b := &result.Bench{}
+	for _, l := range overview.Loads() {
+		c := &result.Cell{System: l.System, Work: l.Work, Callers: l.Callers}
+		for _, us := range []float64{330, 300, 290} {
+			if l.System == bench.EtcdLeader {
+				us *= 4
+			}
+			c.Rounds = append(c.Rounds, &result.Run{
+				Seconds: 10, OpsPerSecond: 12_345, CPUPerOp: map[string]float64{result.Total: us},
+				Latency: map[string]result.Latency{result.All: {P50: 900, P99: 12_345}},
+			})
+		}
+		b.Cells = append(b.Cells, c)
+	}
+	return b
+}
+
+func markdown(t *testing.T, b *result.Bench, wanted ...string) string {
+	t.Helper()
+	var out strings.Builder
+	if err := overview.Markdown(&out, b); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range wanted {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, out.String())
+		}
+	}
+	return out.String()
+}
+
+func TestTheTablesShowTheMediansOfEveryLoad(t *testing.T) {
+	text := markdown(t, measured(),
+		"| 64 | Miruvor, Go client | 12,300 | 0.900 | 12.3 | 300 | 12,300 | 0.900 | 12.3 | 300 |",
+		"| etcd, at its leader | 12,300 | 0.900 | 12.3 | 1,200 |\n| F: ", // E has no row for Redis
+		"by up to 10 %")
+	if got, want := strings.Count(text, "12,300"), len(overview.Loads()); got != want || strings.Contains(text, "Incomplete") {
+		t.Errorf("%d of %d loads in\n%s", got, want, text)
+	}
+}
+
+func TestGapsAndFailuresAreNamed(t *testing.T) {
+	b := measured()
+	b.Cells[0].Rounds = nil
+	b.Cells[1].Rounds[0].Errors = map[string]int64{"refused": 7}
+	markdown(t, b, "| 1 | Miruvor, Go client | - | - | - | - | 12,300", "Incomplete: loads have 0 to 3 rounds", "put, 64 clients: 7 failed")
+}
+
+func TestTheBarsAreProportionalToTheCost(t *testing.T) {
+	var out strings.Builder
+	if err := overview.SVG(&out, measured()); err != nil {
+		t.Fatal(err)
+	}
+	var svg struct {
+		Rects []struct {
+			Width float64 `xml:"width,attr"`
+		} `xml:"rect"`
+	}
+	if err := xml.Unmarshal([]byte(out.String()), &svg); err != nil {
+		t.Fatal(err)
+	}
+	const ours, etcd = 1, 5 // after the background
+	if len(svg.Rects) != 13 || svg.Rects[ours].Width == 0 || svg.Rects[etcd].Width != 4*svg.Rects[ours].Width {
+		t.Errorf("widths %v", svg.Rects)
+	}
+}
