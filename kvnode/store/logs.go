@@ -16,9 +16,9 @@ type logs struct {
 	stuck bool
 	// admitted counts the bytes accepted in this turn.
 	admitted int64
-	// changed is set after a write or a sync. Otherwise a turn skips compaction, which would visit
-	// every quiesced replica.
-	changed bool
+	// slackBytes may be written before the logs can exceed their budget. Until then a turn skips
+	// compaction, which would visit every replica.
+	slackBytes int
 	// overLimit is set while the logs exceed their memory and cannot be compacted.
 	overLimit bool
 	// disk is set if frames count only once synced. Then syncing marks a sync in progress, and
@@ -40,7 +40,9 @@ func (l *logs) write(frames []raftlog.Frame) error {
 	if len(frames) == 0 {
 		return nil
 	}
-	l.changed = true
+	for i := range frames {
+		l.slackBytes -= frames[i].Bytes()
+	}
 	return l.writer.Write(frames)
 }
 
@@ -107,7 +109,7 @@ func (w *worker) logBytes() int {
 // transit may use PinnedBytes more. Beyond that they are compacted too, and the follower needs
 // another snapshot (R26).
 func (w *worker) compact() {
-	if !w.logs.changed {
+	if w.logs.slackBytes > 0 {
 		return
 	}
 	share := w.logBudget()
@@ -124,7 +126,7 @@ func (w *worker) compact() {
 	// commit.
 	w.logs.overLimit = total > limit+max(share/4, minRoomBytes) &&
 		slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.AwaitsSync() })
-	w.logs.changed = total > share
+	w.logs.slackBytes = share - total
 	if total > limit {
 		w.store.syncIfCompactable(w.byShard)
 	}
@@ -281,7 +283,6 @@ func (s *Store) markApplied(marks []map[*replicaHandle]uint64) {
 type stateSynced map[*replicaHandle]uint64
 
 func (e stateSynced) handle(w *worker) {
-	w.logs.changed = true
 	for h, index := range e {
 		news := h.quiescence.quiesced && h.raft.Perishable()
 		h.raft.Durable(index)

@@ -153,7 +153,9 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.requestJoin(h)
 		w.reap(h)
 		w.reclaim(h)
-		w.touch(h)
+		if h.raft.HasWork() || h.txns.waiting() {
+			w.touch(h)
+		}
 	}
 	if h.quiescence.notified {
 		h.quiescence.notified = false
