@@ -13,6 +13,16 @@ type Apply struct {
 	reply   []raftpb.Message // to the replica, once the run is applied
 }
 
+// Extend appends the next run of the replica, and reports whether it could. Runs with proposals
+// and boundary entries stay apart, and the result is no larger than Config.RunBytes.
+func (a *Apply) Extend(next *Apply) bool {
+	if len(a.Bound)+len(next.Bound) > 0 || a.Boundary() || next.Boundary() || a.Bytes()+next.Bytes() > a.Replica.config.RunBytes {
+		return false
+	}
+	a.Entries = append(a.Entries, next.Entries...) // bind has clipped the slice, so the log is not written to
+	return true
+}
+
 // Abandon fails the proposals of a run that this process will not apply. The entries are
 // committed, so they still take effect.
 func (a *Apply) Abandon() {

@@ -6,16 +6,17 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// commitUpdates defers messages that only carry a newer commit index. Writes do not wait for
-// them, since the leader responds to clients. Each is held until the next append or heartbeat
-// supersedes it, or for one tick, so stale reads may be a tick older. Raft tolerates late and
-// lost messages.
+// commitUpdates defers appends without entries (R42). Most only carry a newer commit index, and
+// writes do not wait for that, since the leader responds to clients. Each is held until the next
+// append or heartbeat supersedes it. Raft tolerates late and lost messages.
 //
-// This halves the messages of a busy group, and a follower wakes once per entry instead of
-// twice.
+// Raft also probes for lost entries with such appends, which a heartbeat cannot do. So one waits
+// only for the next tick, unless its follower has acknowledged all that it refers to.
+//
+// This halves the messages of a group, and a follower wakes once per entry instead of twice.
 type commitUpdates struct {
 	held []Message // one for each peer at most
-	due  bool      // a tick has passed
+	due  bool      // one of them cannot wait for a heartbeat
 }
 
 // hold defers m if it only carries a commit index. Any message with at least the same index
@@ -34,9 +35,18 @@ func (n *commitUpdates) hold(m Message) bool {
 	return true
 }
 
-func (n *commitUpdates) tick() { n.due = len(n.held) > 0 }
+// fitsHeartbeat reports whether a message is deferred for a follower whose log matches up to
+// an index, and a heartbeat would tell it as much.
+func (n *commitUpdates) fitsHeartbeat(follower, match uint64) bool {
+	for i := range n.held {
+		if m := &n.held[i]; m.To == follower {
+			return max(m.Index, m.Commit) <= match
+		}
+	}
+	return false
+}
 
-// release appends the deferred messages to sends once a tick has passed.
+// release appends the deferred messages to sends once they are due.
 func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends

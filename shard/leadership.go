@@ -47,6 +47,7 @@ func (r *Replica) checkTerm() {
 func (r *Replica) stepDown() {
 	r.leaderTerm = 0
 	r.commitUpdates = commitUpdates{}
+	r.heartbeats = heartbeats{}
 	r.splitting = splitting{}
 	r.lease.end()
 	r.departure.ticks, r.departure.target = 0, 0

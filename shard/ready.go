@@ -137,6 +137,9 @@ func (r *Replica) deliver(m raftpb.Message, out *Outbox) {
 }
 
 func (r *Replica) send(m raftpb.Message, out *Outbox) {
+	if r.heartbeats.omits(&m) {
+		return
+	}
 	message := Message{Shard: r.shard, Generation: r.generation, Message: m}
 	if m.Type == raftpb.MsgSnap {
 		r.sending.begin(ident.PeerID(m.To), m.Snapshot.Metadata.Index)

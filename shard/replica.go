@@ -73,6 +73,8 @@ type Replica struct {
 	// replies are messages to itself whose entries are persisted, ready to step.
 	replies       []raftpb.Message
 	commitUpdates commitUpdates
+	heartbeats    heartbeats
+	ends          logEnds
 	replicated    replicated
 	departure     departure
 	ineligible    ineligibility
@@ -175,9 +177,9 @@ func (r *Replica) Tick() {
 	r.idle++
 	r.votes.tick()
 	r.reads.tick()
-	r.commitUpdates.tick()
 	r.sending.tick()
-	r.updateReplicated()
+	r.reviewFollowers()
+	r.ends.tick(r.log.Last().Index)
 	r.maybeLeaveJoint()
 	r.departure.tick()
 	r.ineligible.tick(r.leader != 0)

@@ -1,16 +1,11 @@
 package shard
 
-import (
-	"math"
-
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
-)
+import "go.etcd.io/raft/v3/raftpb"
 
 // replicated tracks the index that the logs of all members have reached, so that a healthy
-// group need not retain old entries. The leader sends it in the Index of its heartbeats, which
-// Raft does not use. It is a hint: too high a value costs a snapshot, and zero frees nothing.
+// group need not retain old entries. The leader sends it in fields that Raft does not use: the
+// Index of heartbeats and the RejectHint of appends. It is a hint: too high a value costs a
+// snapshot, and zero frees nothing.
 type replicated struct {
 	index uint64
 	// earlier holds its last distinct values at syncs of the state, oldest first. A member that
@@ -19,24 +14,21 @@ type replicated struct {
 	earlier [4]uint64
 }
 
-func (r *Replica) updateReplicated() {
-	if !r.Leads() {
-		return
-	}
-	lowest := uint64(math.MaxUint64)
-	r.node.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) { lowest = min(lowest, p.Match) })
-	r.replicated.index = lowest
-}
-
 func (p *replicated) send(m *raftpb.Message) {
-	if m.Type == raftpb.MsgHeartbeat {
+	switch m.Type {
+	case raftpb.MsgHeartbeat:
 		m.Index = p.index
+	case raftpb.MsgApp:
+		m.RejectHint = p.index
 	}
 }
 
 func (p *replicated) receive(m *raftpb.Message) {
-	if m.Type == raftpb.MsgHeartbeat {
+	switch {
+	case m.Type == raftpb.MsgHeartbeat:
 		p.index = m.Index
+	case m.Type == raftpb.MsgApp && m.RejectHint != 0: // leaders of earlier releases send none
+		p.index = m.RejectHint
 	}
 }
 

@@ -1,23 +1,36 @@
 package store
 
-import "slices"
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard"
+)
 
 // applyQueue holds a worker's jobs until its applier has room, so the worker never blocks.
 //
-// No client waits for a follower's runs. They are deferred until they fill a batch, until the
-// next tick, or until the replica leads. Runs of a shard in one batch share the writes of its
-// state and sessions, and short-lived sessions are never written.
+// No client waits for a follower's entries, so they are deferred and joined into one run. The
+// entries of a run share the writes of the shard's state and sessions, and short-lived sessions are
+// never written. A run waits until it is full or the replica leads, and otherwise for the next tick.
+// A small one waits until its first entry has been in the log for maxDeferredTicks (R42).
 type applyQueue struct {
 	backlog       []*replicaHandle // replicas whose jobs wait for room
-	deferred      []*replicaHandle // replicas whose runs no client waits for
-	bytes         int              // deferred since the last flush
+	deferred      []*replicaHandle // replicas with one run, which no client waits for
+	bytes         int              // at least those of the deferred runs
 	leaderWasLast bool             // the last job came from a leader
 }
 
 const (
-	maxDeferredRuns  = 64        // per replica
-	maxDeferredBytes = 1 << 20   // per worker
-	maxUrgentBytes   = 256 << 10 // of a run that may pass others
+	maxDeferredEntries = 64      // per replica
+	maxDeferredBytes   = 1 << 20 // per worker
+	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. It is
+	// no more than a commit index may take to arrive and be applied.
+	maxDeferredTicks = shard.MaxAgeTicks
+	// A larger run gains little by waiting, and would then delay the leaders' runs.
+	smallRunEntries, smallRunBytes = 16, 8 << 10
+
+	maxUrgentBytes = 256 << 10 // of a run that may pass others
 )
 
 // queueState is the list of the applyQueue that a replica is in.
@@ -32,25 +45,23 @@ const (
 // queueJob queues a job behind all earlier jobs of its replica.
 func (w *worker) queueJob(j job) {
 	h, f := j.replica, &w.applyQueue
-	h.unapplied = append(h.unapplied, j)
-	if h.queueState == notQueued {
+	switch {
+	case h.queueState == notQueued && h.mayDefer(&j):
+		h.unapplied = append(h.unapplied, j)
 		h.queueState = inDeferred
 		f.deferred = append(f.deferred, h)
-	}
-	switch {
-	case h.queueState == inBacklog:
-	case h.mayDefer(&j) && len(h.unapplied) < maxDeferredRuns:
-		f.bytes += j.run.Bytes()
-		if f.bytes >= maxDeferredBytes {
-			w.flushDeferred()
-		}
-		return
+	case h.queueState == inDeferred && h.mayDefer(&j) && h.unapplied[0].run.Extend(&j.run):
 	default:
-		f.deferred = without(f.deferred, h)
-		h.queueState = inBacklog
-		f.backlog = append(f.backlog, h)
+		h.unapplied = append(h.unapplied, j)
+		w.submit(h)
+		return
 	}
-	w.submitBacklog()
+	f.bytes += j.run.Bytes()
+	if f.bytes >= maxDeferredBytes {
+		w.flushDeferred(func(*replicaHandle) bool { return false })
+	} else if len(h.unapplied[0].run.Entries) >= maxDeferredEntries {
+		w.submit(h)
+	}
 }
 
 // mayDefer reports whether a job is a follower's run that no client waits for. They do wait for
@@ -59,16 +70,45 @@ func (h *replicaHandle) mayDefer(j *job) bool {
 	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
 
-// flushDeferred moves all deferred runs to the backlog.
-func (w *worker) flushDeferred() {
+// submit ends the deferral of a replica's jobs.
+func (w *worker) submit(h *replicaHandle) {
 	f := &w.applyQueue
-	for _, h := range f.deferred {
-		h.queueState = inBacklog
+	if h.queueState == inDeferred {
+		f.deferred = without(f.deferred, h)
 	}
-	f.backlog = append(f.backlog, f.deferred...)
-	f.deferred = slices.Delete(f.deferred, 0, len(f.deferred))
-	f.bytes = 0
+	if h.queueState != inBacklog {
+		h.queueState = inBacklog
+		f.backlog = append(f.backlog, h)
+	}
 	w.submitBacklog()
+}
+
+// flushDeferred moves the deferred runs to the backlog, but for those that stay.
+func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
+	f := &w.applyQueue
+	f.bytes = 0
+	f.deferred = slices.DeleteFunc(f.deferred, func(h *replicaHandle) bool {
+		if stays(h) {
+			f.bytes += h.unapplied[0].run.Bytes()
+			return false
+		}
+		h.queueState = inBacklog
+		f.backlog = append(f.backlog, h)
+		return true
+	})
+	w.submitBacklog()
+}
+
+// staysDeferred reports whether a replica's run may wait for another tick. A change of the members
+// may not, because Raft starts no election before it is applied. Nor may the run of a replica that
+// gets no ticks, which would never age.
+func (w *worker) staysDeferred(h *replicaHandle) bool {
+	run := &h.unapplied[0].run
+	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {
+		return false
+	}
+	changes := slices.ContainsFunc(run.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal })
+	return !changes && h.raft.AgeTicks(run.Entries[0].Index) < maxDeferredTicks
 }
 
 // submitBacklog passes jobs to the applier, round-robin, until it is full. Any applied run may

@@ -114,10 +114,10 @@ func (w *worker) runOnce() {
 // tick passes time to all replicas that are awake.
 func (w *worker) tick() {
 	w.retryPublish()
-	w.flushDeferred()
 	w.ticks++
 	w.checkLogs()
 	w.tickReplicas()
+	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
 	w.raiseLevels()
 	w.reviewSplits()

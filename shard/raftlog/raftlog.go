@@ -77,8 +77,8 @@ func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor
 		Vote:   vote,
 		Commit: max(persisted.HardState.Commit, applied.Index),
 	}
-	if l.hard.Commit > l.last().Index {
-		return nil, fmt.Errorf("the log ends at %d, before its commit index %d", l.last().Index, l.hard.Commit)
+	if l.hard.Commit > l.Last().Index {
+		return nil, fmt.Errorf("the log ends at %d, before its commit index %d", l.Last().Index, l.hard.Commit)
 	}
 	return l, nil
 }
@@ -94,7 +94,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	if lo <= l.base.Index {
 		return nil, raft.ErrCompacted
 	}
-	invariant.True(hi <= l.last().Index+1, "raftlog: entries up to %d requested of a log that ends at %d", hi, l.last().Index)
+	invariant.True(hi <= l.Last().Index+1, "raftlog: entries up to %d requested of a log that ends at %d", hi, l.Last().Index)
 	from, to := lo-l.base.Index-1, hi-l.base.Index-1
 	total := uint64(0)
 	for i := from; i < to; i++ {
@@ -111,14 +111,14 @@ func (l *Log) Term(i uint64) (uint64, error) {
 	switch {
 	case i < l.base.Index:
 		return 0, raft.ErrCompacted
-	case i > l.last().Index:
+	case i > l.Last().Index:
 		return 0, raft.ErrUnavailable
 	}
 	return l.termOf(i), nil
 }
 
 // LastIndex implements raft.Storage.
-func (l *Log) LastIndex() (uint64, error) { return l.last().Index, nil }
+func (l *Log) LastIndex() (uint64, error) { return l.Last().Index, nil }
 
 // FirstIndex implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
@@ -173,8 +173,8 @@ func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
 // splice appends entries, overwriting a conflicting tail.
 func (l *Log) splice(entries []raftpb.Entry) {
 	first := entries[0].Index
-	invariant.True(first > l.base.Index && first <= l.last().Index+1,
-		"raftlog: %v appends %d to a log (%d, %d]", l.peer, first, l.base.Index, l.last().Index)
+	invariant.True(first > l.base.Index && first <= l.Last().Index+1,
+		"raftlog: %v appends %d to a log (%d, %d]", l.peer, first, l.base.Index, l.Last().Index)
 	keep := first - l.base.Index - 1
 	for i := keep; i < uint64(len(l.entries)); i++ {
 		l.bytes -= size(&l.entries[i])
@@ -202,7 +202,7 @@ func (l *Log) Applied(p Position, conf *raftpb.ConfState) {
 // Compact forgets entries up to and including index, at most up to the
 // applied one.
 func (l *Log) Compact(index uint64) {
-	index = min(index, l.applied.Index, l.last().Index)
+	index = min(index, l.applied.Index, l.Last().Index)
 	if index <= l.base.Index {
 		return
 	}
@@ -238,7 +238,7 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 // have appended those entries as leader. It reports whether it dropped any. The next Image
 // persists the truncation.
 func (l *Log) CutOwn(index uint64) bool {
-	if l.hard.Vote != uint64(l.peer) || l.last().Term != l.hard.Term || index >= l.last().Index {
+	if l.hard.Vote != uint64(l.peer) || l.Last().Term != l.hard.Term || index >= l.Last().Index {
 		return false
 	}
 	invariant.True(index >= l.applied.Index, "raftlog: %v is cut at %d, and has applied %d", l.peer, index, l.applied.Index)
@@ -261,8 +261,8 @@ func (l *Log) Image() Frame {
 
 // Tail returns the hard state and the entries after applied, which must not be below the base.
 func (l *Log) Tail(applied Position) (raftpb.HardState, []raftpb.Entry) {
-	invariant.True(applied.Index >= l.base.Index && applied.Index <= l.last().Index,
-		"raftlog: %v has (%d, %d], and its state stands at %d", l.peer, l.base.Index, l.last().Index, applied.Index)
+	invariant.True(applied.Index >= l.base.Index && applied.Index <= l.Last().Index,
+		"raftlog: %v has (%d, %d], and its state stands at %d", l.peer, l.base.Index, l.Last().Index, applied.Index)
 	hard := l.hard
 	hard.Commit = max(hard.Commit, applied.Index)
 	return hard, l.entries[applied.Index-l.base.Index:]
@@ -277,7 +277,8 @@ func (l *Log) Base() Position { return l.base }
 // HardState is the newest appended one.
 func (l *Log) HardState() raftpb.HardState { return l.hard }
 
-func (l *Log) last() Position {
+// Last is the position of the last entry, or the base.
+func (l *Log) Last() Position {
 	if n := len(l.entries); n > 0 {
 		return Position{l.entries[n-1].Index, l.entries[n-1].Term}
 	}

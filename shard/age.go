@@ -1,0 +1,25 @@
+package shard
+
+// MaxAgeTicks is the highest age that AgeTicks tells.
+const MaxAgeTicks = 4
+
+// logEnds holds the last index of the log at each of the recent ticks, newest first.
+type logEnds [MaxAgeTicks]uint64
+
+func (e *logEnds) tick(last uint64) {
+	copy(e[1:], e[:])
+	e[0] = last
+}
+
+// AgeTicks counts the recent ticks at which the log reached an index. A retired replica ignores
+// ticks, so all its entries count as old.
+func (r *Replica) AgeTicks(index uint64) int {
+	if r.retired {
+		return MaxAgeTicks
+	}
+	age := 0
+	for age < len(r.ends) && index <= r.ends[age] {
+		age++
+	}
+	return age
+}

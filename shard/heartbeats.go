@@ -1,0 +1,56 @@
+package shard
+
+import (
+	"math"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// heartbeats omits the periodic heartbeat to a follower that has acknowledged an entry of the
+// last tick (R42). That append has reset the follower's timer, and its response has shown that
+// nothing is lost, so a follower goes at most one tick longer without a message.
+//
+// It is not enough that an append was sent, which may be lost, or that a response has arrived,
+// which may have waited long for a disk. Heartbeats of read rounds are never omitted.
+type heartbeats struct {
+	current []uint64 // the followers that need none at this tick
+	ticks   int
+}
+
+// One of keptHeartbeatEvery heartbeats is sent in any case, because followers of earlier releases
+// learn the replicated index from nothing else.
+const keptHeartbeatEvery = 5
+
+func (h *heartbeats) omits(m *raftpb.Message) bool {
+	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
+}
+
+// reviewFollowers decides what a leader sends at this tick. It must precede the tick of r.ends.
+func (r *Replica) reviewFollowers() {
+	h := &r.heartbeats
+	h.current = h.current[:0]
+	if !r.Leads() {
+		r.commitUpdates.due = len(r.commitUpdates.held) > 0 // a removed leader sends no more heartbeats
+		return
+	}
+	h.ticks++
+	mayOmit := h.ticks/r.config.HeartbeatTicks%keptHeartbeatEvery != 0
+	lowest, mayWait := uint64(math.MaxUint64), 0
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		lowest = min(lowest, p.Match)
+		if id == uint64(r.id) || p.State != tracker.StateReplicate {
+			return
+		}
+		if mayOmit && r.AgeTicks(p.Match) == 0 {
+			h.current = append(h.current, id)
+		}
+		if r.commitUpdates.fitsHeartbeat(id, p.Match) {
+			mayWait++
+		}
+	})
+	r.replicated.index = lowest
+	r.commitUpdates.due = mayWait < len(r.commitUpdates.held)
+}
