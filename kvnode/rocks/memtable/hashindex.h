@@ -1,9 +1,11 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <mutex>
 #include <random>
+#include <span>
 #include <vector>
 
 #include "internals.h"
@@ -22,23 +24,10 @@ public:
 		const Key key = Key::of(entry);
 		const uint32_t hash = hashOf(key);
 		std::lock_guard lock(mutex);
-		if (4 * usedSlots >= 3 * slots.size()) grow();
-		Slot &slot = slotOf(hash);
-		if (slot.newest == none) {
-			slot.hash = hash;
-			usedSlots++;
-		}
-
-		const uint32_t added = entries.size();
+		unlinked[entries.size() - older.size()] = {hash, key.sequence};
 		entries.push_back(entry);
-		older.push_back(none);
-		uint32_t *link = &slot.newest;
-		if (key.sequence < highestSequence) { // concurrent batches arrive in any order
-			while (*link != none && Key::of(entries[*link]).sequence > key.sequence) link = &older[*link];
-		}
-		older[added] = *link;
-		*link = added;
-		highestSequence = std::max(highestSequence, key.sequence);
+		if (entries.size() - older.size() == unlinked.size()) linkAll();
+		entryCount.store(entries.size(), std::memory_order_release);
 
 		// Each entry will also be in a sorted run.
 		const size_t perEntry = 2 * sizeof(Entry) + sizeof(uint32_t);
@@ -49,6 +38,7 @@ public:
 	Entry find(const Key &key) {
 		const uint32_t hash = hashOf(key);
 		std::lock_guard lock(mutex);
+		linkAll();
 		for (uint32_t at = slotOf(hash).newest; at != none; at = older[at]) {
 			const Key found = Key::of(entries[at]);
 			if (found.sequence <= key.sequence && found.user == key.user) return entries[at];
@@ -62,6 +52,7 @@ public:
 		return {entries.begin() + count, entries.end()};
 	}
 
+	size_t size() const { return entryCount.load(std::memory_order_acquire); }
 	size_t bytes() const { return usedBytes.load(std::memory_order_relaxed); }
 
 private:
@@ -71,6 +62,38 @@ private:
 		uint32_t hash = 0;
 		uint32_t newest = none; // the start of the chain, as a position in entries
 	};
+
+	struct Unlinked {
+		uint32_t hash;
+		uint64_t sequence;
+	};
+
+	// linkAll puts the newest entries into their chains. Their slots are rarely in the processor's
+	// cache, and several load in the time of one.
+	void linkAll() {
+		const std::span waiting(unlinked.data(), entries.size() - older.size());
+		for (const Unlinked &u : waiting) __builtin_prefetch(&slots[u.hash & (slots.size() - 1)]);
+		for (const Unlinked &u : waiting) linkNext(u);
+	}
+
+	void linkNext(const Unlinked &key) {
+		if (4 * usedSlots >= 3 * slots.size()) grow();
+		Slot &slot = slotOf(key.hash);
+		if (slot.newest == none) {
+			slot.hash = key.hash;
+			usedSlots++;
+		}
+
+		const uint32_t added = older.size();
+		older.push_back(none);
+		uint32_t *link = &slot.newest;
+		if (key.sequence < highestSequence) { // concurrent batches arrive in any order
+			while (*link != none && Key::of(entries[*link]).sequence > key.sequence) link = &older[*link];
+		}
+		older[added] = *link;
+		*link = added;
+		highestSequence = std::max(highestSequence, key.sequence);
+	}
 
 	// The seed is random, so that clients cannot choose keys that collide.
 	static uint32_t hashOf(const Key &key) {
@@ -96,12 +119,13 @@ private:
 
 	std::mutex mutex;
 	std::vector<Entry> entries;
-	std::vector<uint32_t> older;                     // for each entry, the next in its chain
+	std::vector<uint32_t> older;                     // for each linked entry, the next in its chain
+	std::array<Unlinked, 16> unlinked;               // for the entries after those
 	std::vector<Slot> slots = std::vector<Slot>(16); // a power of two, never full
 	size_t usedSlots = 0;
 	uint64_t highestSequence = 0;
 
-	std::atomic<size_t> usedBytes{0};
+	std::atomic<size_t> entryCount{0}, usedBytes{0};
 };
 
 } // namespace miruvor

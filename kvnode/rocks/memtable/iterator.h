@@ -12,60 +12,85 @@ namespace miruvor {
 
 // MergingIterator walks several runs as one.
 //
-// Invariant: each cursor is at the first entry of its run that does not precede the current
-// entry. This holds in both directions, so turning around needs no seek.
+// Invariants, which hold in both directions, so turning around needs no seek:
+//
+//   - Each cursor is at the first entry of its run that does not precede the current entry.
+//   - The cursors are in the order of their entries, so the first is at the current one.
 class MergingIterator final : public rocksdb::MemTableRep::Iterator {
 public:
-	explicit MergingIterator(std::vector<Run> runs) {
-		cursors.reserve(runs.size());
-		for (Run &run : runs) cursors.push_back({std::move(run), {}});
+	explicit MergingIterator(RunList list) : runs(std::move(list)) {
+		cursors.reserve(runs->size());
+		for (const Run &run : *runs) cursors.push_back({run->data(), run->data(), run->data() + run->size()});
 	}
 
-	bool Valid() const override { return current != nullptr; }
-	const char *key() const override { return *current->at; }
+	bool Valid() const override { return valid; }
+	const char *key() const override { return *cursors.front().at; }
 
 	void Next() override {
-		++current->at;
-		if (current->run->end() - current->at > prefetchDistance) __builtin_prefetch(current->at[prefetchDistance]);
-		selectLeast();
+		Cursor moved = cursors.front();
+		++moved.at;
+		prefetchAhead(moved.at, moved.end);
+		const auto behind = std::upper_bound(cursors.begin() + 1, cursors.end(), moved);
+		*std::move(cursors.begin() + 1, behind, cursors.begin()) = moved;
+		valid = !cursors.front().ended();
 	}
 
 	void Prev() override {
-		current = nullptr;
-		for (Cursor &c : cursors) {
-			if (c.at != c.run->begin() && (!current || precedes(current->at[-1], c.at[-1]))) current = &c;
+		auto greatest = cursors.end();
+		for (auto c = cursors.begin(); c != cursors.end(); c++) {
+			if (c->at != c->begin && (greatest == cursors.end() || precedes(greatest->at[-1], c->at[-1]))) greatest = c;
 		}
-		if (current) --current->at;
+		valid = greatest != cursors.end();
+		if (!valid) return;
+		--greatest->at;
+		std::rotate(cursors.begin(), greatest, greatest + 1);
 	}
 
 	void Seek(const rocksdb::Slice &internal, const char *entry) override {
 		const Key target = targetOf(internal, entry);
-		skipWhile([&](Entry e) { return Key::of(e) < target; });
-		selectLeast();
+		for (Cursor &c : cursors) c.skipWhile([&](Entry e) { return Key::of(e) < target; });
+		orderCursors();
 	}
 
 	void SeekForPrev(const rocksdb::Slice &internal, const char *entry) override {
 		const Key target = targetOf(internal, entry);
-		skipWhile([&](Entry e) { return !(target < Key::of(e)); });
+		for (Cursor &c : cursors) c.skipWhile([&](Entry e) { return !(target < Key::of(e)); });
+		orderCursors();
 		Prev();
 	}
 
 	void SeekToFirst() override {
-		for (Cursor &c : cursors) c.at = c.run->begin();
-		selectLeast();
+		for (Cursor &c : cursors) c.at = c.begin;
+		orderCursors();
 	}
 
 	void SeekToLast() override {
-		for (Cursor &c : cursors) c.at = c.run->end();
+		for (Cursor &c : cursors) c.at = c.end;
 		Prev();
 	}
 
 private:
-	static constexpr int prefetchDistance = 4;
-
 	struct Cursor {
-		Run run;
-		std::vector<Entry>::const_iterator at;
+		const Entry *begin, *at, *end;
+
+		bool ended() const { return at == end; }
+		bool operator<(const Cursor &other) const { return !ended() && (other.ended() || precedes(*at, *other.at)); }
+
+		// skipWhile is a binary search. It loads both entries that it may compare next.
+		template <typename Predicate> void skipWhile(Predicate skip) {
+			at = begin;
+			for (size_t count = end - begin; count > 0;) {
+				const size_t half = count / 2;
+				__builtin_prefetch(at[half / 2]);
+				__builtin_prefetch(at[half + (count - half) / 2]);
+				if (skip(at[half])) {
+					at += half + 1;
+					count -= half + 1;
+				} else {
+					count = half;
+				}
+			}
+		}
 	};
 
 	// RocksDB passes the target of a seek in either form.
@@ -73,19 +98,14 @@ private:
 		return entry ? Key::of(entry) : Key::ofInternal(internal.data(), internal.size());
 	}
 
-	template <typename Predicate> void skipWhile(Predicate skip) {
-		for (Cursor &c : cursors) c.at = std::partition_point(c.run->begin(), c.run->end(), skip);
+	void orderCursors() {
+		std::sort(cursors.begin(), cursors.end());
+		valid = !cursors.empty() && !cursors.front().ended();
 	}
 
-	void selectLeast() {
-		current = nullptr;
-		for (Cursor &c : cursors) {
-			if (c.at != c.run->end() && (!current || precedes(*c.at, *current->at))) current = &c;
-		}
-	}
-
+	const RunList runs;
 	std::vector<Cursor> cursors;
-	Cursor *current = nullptr;
+	bool valid = false;
 };
 
 } // namespace miruvor

@@ -2,6 +2,7 @@
 
 #include <endian.h>
 
+#include <cstddef>
 #include <cstdint>
 #include <cstring>
 #include <string_view>
@@ -41,6 +42,13 @@ struct Key {
 		return order != 0 ? order < 0 : sequence > other.sequence;
 	}
 };
+
+// Most comparisons would wait for memory, so a walk over entries loads them this far ahead.
+constexpr ptrdiff_t prefetchDistance = 8;
+
+inline void prefetchAhead(const Entry *at, const Entry *end) {
+	if (end - at > prefetchDistance) __builtin_prefetch(at[prefetchDistance]);
+}
 
 inline bool precedes(Entry a, Entry b) { return Key::of(a) < Key::of(b); }
 

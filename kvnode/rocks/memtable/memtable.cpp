@@ -15,8 +15,13 @@ class Memtable final : public rocksdb::MemTableRep {
 public:
 	using MemTableRep::MemTableRep;
 
-	void Insert(rocksdb::KeyHandle entry) override { index.insert(static_cast<Entry>(entry)); }
+	void Insert(rocksdb::KeyHandle entry) override {
+		index.insert(static_cast<Entry>(entry));
+		runs.inserted();
+	}
+
 	void InsertConcurrently(rocksdb::KeyHandle entry) override { Insert(entry); }
+	void MarkReadOnly() override { runs.stopMerging(); }
 
 	bool Contains(Entry entry) const override {
 		const Key key = Key::of(entry);
@@ -37,8 +42,8 @@ public:
 	// RocksDB chooses the sequence number of an iterator before it calls this, and publishes a
 	// number only after all inserts up to it. So the runs hold all that the iterator may show.
 	Iterator *GetIterator(rocksdb::Arena *arena) override {
-		if (!arena) return new MergingIterator(runs.update(index));
-		return new (arena->AllocateAligned(sizeof(MergingIterator), 0, nullptr)) MergingIterator(runs.update(index));
+		if (!arena) return new MergingIterator(runs.all());
+		return new (arena->AllocateAligned(sizeof(MergingIterator), 0, nullptr)) MergingIterator(runs.all());
 	}
 
 	// RocksDB adds the entries themselves.
@@ -46,7 +51,7 @@ public:
 
 private:
 	mutable HashIndex index;
-	Runs runs;
+	Runs runs{index};
 };
 
 class Factory final : public rocksdb::MemTableRepFactory {
@@ -75,3 +80,5 @@ extern "C" const char *miruvor_register_memtable(void) {
 		});
 	return miruvor::Factory::name;
 }
+
+extern "C" uint64_t miruvor_memtable_entries_ordered(void) { return miruvor::entriesOrdered.load(); }

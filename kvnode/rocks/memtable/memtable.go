@@ -2,8 +2,8 @@
 //
 // A skip list keeps its entries in order, so each write searches it: some 25 comparisons, most
 // of them cache misses. But only scans and flushes need the order. Here a write appends its
-// entry and updates one slot of a hash table, which serves gets (hashindex.h). An iterator
-// sorts the entries that were added since the last one (runs.h).
+// entry and updates one slot of a hash table, which serves gets (hashindex.h). Entries are
+// sorted a few thousand at a time, or earlier if an iterator needs them (runs.h).
 //
 // Nothing that RocksDB stores depends on this, so a database opens with either memtable.
 //
@@ -15,8 +15,10 @@ package memtable
 // Release builds of RocksDB, such as that of `make rocksdb`, export no type information.
 #cgo CXXFLAGS: -std=c++20 -Wall -fno-rtti
 #cgo LDFLAGS: -lrocksdb
+#include <stdint.h>
 const char *miruvor_register_memtable(void);
 int miruvor_memtable_fits(void);
+uint64_t miruvor_memtable_entries_ordered(void);
 */
 import "C"
 
@@ -43,3 +45,6 @@ func NewOptions() *grocksdb.Options {
 	invariant.NoError(err, "select the memtable")
 	return o
 }
+
+// entriesOrdered counts the entries that all memtables have sorted or merged.
+func entriesOrdered() int { return int(C.miruvor_memtable_entries_ordered()) }

@@ -15,6 +15,7 @@ namespace miruvor {
 class Sorter {
 public:
 	static void sort(std::vector<Entry> &entries) {
+		if (std::ssize(entries) < minItems) return std::sort(entries.begin(), entries.end(), precedes);
 		std::vector<Item> items(entries.size());
 		std::transform(entries.begin(), entries.end(), items.begin(), [](Entry e) { return Item{0, e}; });
 		sortFrom(0, items.data(), items.data() + items.size());
@@ -57,5 +58,26 @@ private:
 		return be64toh(bytes) | count;
 	}
 };
+
+// merge returns the entries of two sorted lists, in order.
+inline std::vector<Entry> merge(const std::vector<Entry> &first, const std::vector<Entry> &second) {
+	const Entry *a = first.data(), *aEnd = a + first.size();
+	const Entry *b = second.data(), *bEnd = b + second.size();
+	for (ptrdiff_t n = 0; n <= prefetchDistance && n < aEnd - a; n++) __builtin_prefetch(a[n]);
+	std::vector<Entry> both;
+	both.reserve(first.size() + second.size());
+	while (a != aEnd && b != bEnd) {
+		if (precedes(*a, *b)) {
+			both.push_back(*a++);
+			prefetchAhead(a, aEnd);
+		} else {
+			both.push_back(*b++);
+			prefetchAhead(b, bEnd);
+		}
+	}
+	both.insert(both.end(), a, aEnd);
+	both.insert(both.end(), b, bEnd);
+	return both;
+}
 
 } // namespace miruvor

@@ -21,7 +21,7 @@ constexpr size_t threadCount = 4, writesPerThread = 4000, keyCount = 3000, write
 
 struct Table {
 	HashIndex index;
-	Runs runs;
+	Runs runs{index, {.sorted = 16, .merged = 1024}};
 	std::atomic<uint64_t> sequence{0};
 	// One allocation for each entry, so that AddressSanitizer knows where it ends.
 	std::vector<std::vector<char>> entries{threadCount * writesPerThread};
@@ -43,11 +43,12 @@ Entry put(Table &table, const std::string &key) {
 	key.copy(&entry[1], key.size());
 	std::memcpy(&entry[1 + key.size()], &trailer, sizeof trailer);
 	table.index.insert(entry.data());
+	table.runs.inserted();
 	return entry.data();
 }
 
 size_t scan(Table &table) {
-	MergingIterator it(table.runs.update(table.index));
+	MergingIterator it(table.runs.all());
 	size_t count = 0;
 	Entry previous = nullptr;
 	for (it.SeekToFirst(); it.Valid(); it.Next()) {
@@ -64,8 +65,9 @@ void writeAndRead(Table &table, size_t seed) {
 		const Entry entry = put(table, "a shared prefix " + std::to_string(random() % keyCount));
 		expect(table.index.find(Key::of(entry)) == entry, "a get to find the write");
 		expect(table.index.bytes() > 0, "a size");
+		if (written % (2 * writesPerScan) > writesPerScan) continue; // the writers have to sort
 
-		MergingIterator it(table.runs.update(table.index));
+		MergingIterator it(table.runs.all());
 		it.SeekForPrev({}, entry);
 		expect(it.Valid() && it.key() == entry, "a seek to find the write");
 		if (written % writesPerScan == 0) expect(scan(table) >= written, "a scan of all writes");
