@@ -74,6 +74,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
+	m.evaluator.Known = m.expiry.shortLived.get
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }
