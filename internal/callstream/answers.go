@@ -159,6 +159,12 @@ func (a *Answers) signal() {
 	}
 }
 
+func (a *Answers) queued() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.ready)
+}
+
 // flush sends all answers that are ready.
 func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 	var message kvpb.Responses

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"sync"
 	"time"
 
@@ -173,9 +172,7 @@ func (s *Stream) write(ctx context.Context, wire Wire) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		// Let runnable callers queue first. This one yield raises batches from 1 call to 16 and costs
-		// a lone call nothing.
-		runtime.Gosched()
+		gather(s.queued)
 		for s.nextBatch(&message) {
 			if err := wire.Send(&message); err != nil {
 				return err
@@ -184,6 +181,12 @@ func (s *Stream) write(ctx context.Context, wire Wire) error {
 			clear(message.Requests)
 		}
 	}
+}
+
+func (s *Stream) queued() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queue)
 }
 
 // nextBatch moves calls from the queue into the message. From here on they count as sent, even

@@ -2,7 +2,6 @@ package callstream
 
 import (
 	"context"
-	"runtime"
 	"time"
 
 	"google.golang.org/grpc"
@@ -53,7 +52,7 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 	for {
 		select {
 		case <-answers.wake:
-			runtime.Gosched() // let the answers that are ready join the message
+			gather(answers.queued)
 			if err := answers.flush(stream); err != nil {
 				return err
 			}

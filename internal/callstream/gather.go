@@ -1,0 +1,24 @@
+package callstream
+
+import "runtime"
+
+// maxYields bounds the delay of a message. Go's scheduler runs about 60 goroutines before it returns
+// to one that has yielded, and one poll of the network wakes up to 128.
+const maxYields = 4
+
+// gather lets the runnable goroutines add to the next message, for as long as they do. waiting
+// counts what it holds so far.
+//
+// A message to a store costs several system calls and a round of Raft, whatever its size. Gathering
+// waits only for work that the process has to do anyway, so a lone call leaves after one yield.
+func gather(waiting func() int) {
+	before := waiting()
+	for range maxYields {
+		runtime.Gosched()
+		after := waiting()
+		if after == before {
+			return
+		}
+		before = after
+	}
+}
