@@ -31,12 +31,13 @@ func (s *server) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 }
 
 func (s *server) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
+	received := time.Now()
 	for _, r := range requests {
-		s.start(ctx, r, answers)
+		s.start(ctx, r, received, answers)
 	}
 }
 
-func (s *server) start(ctx context.Context, req *kvpb.Request, answers *callstream.Answers) {
+func (s *server) start(ctx context.Context, req *kvpb.Request, received time.Time, answers *callstream.Answers) {
 	id, size := req.Id, req.SizeVT()
 	respond := func(response *kvpb.Response) {
 		response.Id = id
@@ -50,7 +51,7 @@ func (s *server) start(ctx context.Context, req *kvpb.Request, answers *callstre
 	if req.TimeoutMs > 0 {
 		timeout = time.Duration(req.TimeoutMs) * time.Millisecond
 	}
-	s.dispatcher.Start(ctx, req, time.Now().Add(timeout), respond)
+	s.dispatcher.Start(ctx, req, received.Add(timeout), respond)
 }
 
 func checkID(id uint64) *kvpb.ErrorDetail {

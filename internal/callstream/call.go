@@ -38,9 +38,10 @@ type Call struct {
 	Parked bool
 
 	// Set before Settled.
-	Fate     Fate
-	Response *kvpb.Response // if Answered
-	Cause    error          // if not
+	Fate       Fate
+	Response   *kvpb.Response // if Answered
+	AnsweredAt time.Time      // likewise
+	Cause      error          // if not
 
 	// SentAt is when the call was put into a message, zero if it never was. Read
 	// it in Settled.

@@ -130,6 +130,7 @@ func (s *Stream) passNotices(message *kvpb.Responses) {
 
 // match finds the calls that a message answers, and ignores late responses.
 func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
+	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, response := range message.Responses {
@@ -139,7 +140,7 @@ func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 			s.forget(c)
 			c.stage = completed
 			c.Fate = Answered
-			c.Response = response
+			c.Response, c.AnsweredAt = response, now
 			calls = append(calls, c)
 		case isGoAway(response):
 			s.refusal = ErrStopping

@@ -204,7 +204,7 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	if pick, ok := d.recorder.Pick(int(f.keys)); ok {
 		f.sample(pick, r)
 	}
-	s := f.stages(time.Now())
+	s := f.stages()
 	d.metrics.record(f, r, s)
 	if d.slow.isSlow(s) {
 		d.metrics.slow.Inc()

@@ -90,8 +90,7 @@ type flight struct {
 	releaseMemory func()
 
 	// Timing of the last attempt that was sent. The store reports took.
-	sentAt, settledAt time.Time
-	took              time.Duration
+	roundTrip, took time.Duration
 
 	// call is the first attempt. Later ones need calls of their own: the old one
 	// may still be in a message that is being written.
@@ -107,7 +106,7 @@ func (f *flight) attempt() {
 	case f.ctx.Err() != nil:
 		f.fail(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the request"))
 		return
-	case !time.Now().Before(f.deadline):
+	case time.Until(f.deadline) <= 0:
 		f.expire()
 		return
 	}
@@ -189,23 +188,16 @@ func (f *flight) send(table *routes.Table) {
 func (f *flight) Settled(c *callstream.Call) {
 	switch c.Fate {
 	case callstream.Answered:
-		f.recordTiming(c)
+		f.roundTrip = c.AnsweredAt.Sub(c.SentAt)
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
 		c.Response.TookUs = 0 // internal; clients measure the total themselves
 		f.handleResponse(c.Response)
 	case callstream.Unsent:
 		f.handleUnsent(c.Cause)
 	case callstream.Lost:
-		f.recordTiming(c)
+		f.roundTrip, f.took = time.Since(c.SentAt), 0
 		f.handleLost(c.Cause)
 	}
-}
-
-// recordTiming notes when an attempt was sent and completed.
-func (f *flight) recordTiming(c *callstream.Call) {
-	f.sentAt = c.SentAt
-	f.settledAt = time.Now()
-	f.took = 0
 }
 
 func (f *flight) handleResponse(r *kvpb.Response) {

@@ -23,16 +23,11 @@ type stages struct {
 }
 
 // stages of a flight that ends now.
-func (f *flight) stages(now time.Time) stages {
-	s := stages{total: now.Sub(f.began)}
-	s.router = s.total
-	if f.sentAt.IsZero() {
-		return s
-	}
-	roundTrip := f.settledAt.Sub(f.sentAt)
-	s.store = min(f.took, roundTrip)
-	s.wire = roundTrip - s.store
-	s.router = s.total - roundTrip
+func (f *flight) stages() stages {
+	s := stages{total: time.Since(f.began)}
+	s.store = min(f.took, f.roundTrip)
+	s.wire = f.roundTrip - s.store
+	s.router = s.total - f.roundTrip
 	return s
 }
 

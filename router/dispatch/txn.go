@@ -77,7 +77,7 @@ func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	f := x.flight
 	f.attempts = max(f.attempts, step.attempts)
 	f.route, f.store = step.route, step.store
-	f.sentAt, f.settledAt, f.took = step.sentAt, step.settledAt, step.took
+	f.roundTrip, f.took = step.roundTrip, step.took
 	if r.GetFetch() == nil && r.GetTxnPrepare() == nil {
 		return
 	}
