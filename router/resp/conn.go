@@ -67,6 +67,7 @@ type conn struct {
 	reader       *reader
 	readAhead    readAhead
 	writer       writer
+	socket       *socketWriter // belongs to the owner of writer
 	batch        *batch
 	gather       gather
 	planner      planner
@@ -120,6 +121,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	})
 	c.stall.Stop()
 	c.writer = writer{proto: 2, flush: c.flush, buffers: &s.buffers}
+	c.socket = newSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
 	c.batch.startTxn, c.batch.startOps = c.startTxn, c.startOps
@@ -385,12 +387,17 @@ func (c *conn) flush() {
 
 // send writes part of the replies, and reads ahead if the write blocks.
 func (c *conn) send(part []byte) (int, error) {
+	written := c.socket.tryWrite(part)
+	if written == len(part) {
+		return written, nil
+	}
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
 	if !c.pushing {
 		c.startReadAhead()
 		defer c.stopReadAhead()
 	}
-	return c.net.Write(part)
+	n, err := c.net.Write(part[written:])
+	return written + n, err
 }
 
 // getInfo returns the client's metadata.

@@ -31,6 +31,7 @@
 //	how a reply is encoded                      conn_writer.go
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
+//	how a reply is sent without a timer         conn_socket.go
 //	the pause after a batch of scripts          conn_gather.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
