@@ -102,13 +102,15 @@ func TestVisitedNodesCountWhetherOrNotTheBatchHoldsThem(t *testing.T) {
 	element.Bulk(make([]byte, size))
 	visit := listOp("k", collection.LIndex, 0)
 	visit.Number = int64(element.Reply().Checksum()) // so that nothing is returned
+	// A visit counts its node and its reply. The replies alone stay within the limit.
+	const visits = command.MaxOutput/(2*size) + 1
 	for _, committed := range []bool{true, false} {
 		h := listHarness(t)
 		h.applyAlone(pushOf("k", 1, size))
 		if committed {
 			h.commit()
 		}
-		if out := h.applyAlone(txnOf(nil, slices.Repeat([]command.Command{visit}, command.MaxOutput/size+1), nil)); out.Refusal != effect.TxnTooLarge {
+		if out := h.applyAlone(txnOf(nil, slices.Repeat([]command.Command{visit}, visits), nil)); out.Refusal != effect.TxnTooLarge {
 			t.Errorf("committed %v: a transaction over the limit has the refusal %d", committed, out.Refusal)
 		}
 	}
