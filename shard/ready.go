@@ -86,14 +86,21 @@ func (r *Replica) Ready(out *Outbox) {
 
 // append adds entries and hard state to the log. Raft's responses wait until the frame and any
 // vote are persisted.
+//
+// A commit index alone gets no frame, which saves the leader a write for each entry. A restart may
+// forget it, and resumes from the applied index at least. But every frame has the whole hard state:
+// a replica that persists a change of the members must not forget that the one before is committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	r.noteChanges(m.Entries)
 	if len(m.Entries) > 0 {
 		r.idle = 0
 	}
-	if len(m.Entries) > 0 || !raft.IsEmptyHardState(hard) {
-		out.Frames = append(out.Frames, r.log.Append(hard, m.Entries))
+	before := r.log.HardState()
+	frame := r.log.Append(hard, m.Entries)
+	frame.HardState = r.log.HardState()
+	if len(m.Entries) > 0 || frame.HardState.Term != before.Term || frame.HardState.Vote != before.Vote {
+		out.Frames = append(out.Frames, frame)
 	}
 	r.respond(hard, m.Responses, out)
 }

@@ -49,3 +49,19 @@ func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
 func reconfiguring(change *raftpb.ConfChangeV2, conf fsm.Configuration) *Apply {
 	return &Apply{Run: fsm.Run{Changes: []fsm.Reconfiguration{{Change: change, Conf: conf}}}}
 }
+
+func TestCommitIndexIsWrittenWithTheNextEntry(t *testing.T) {
+	x := newReplicating(t)
+	x.put()
+	x.Step(1, raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), To: uint64(x.a), Term: 6, Index: 13})
+	var out Outbox
+	x.Ready(&out)
+	if len(out.Applies) != 1 || len(out.Frames) > 0 {
+		t.Fatalf("the commit gives %d runs and the frames %+v, want one run and no frame", len(out.Applies), out.Frames)
+	}
+	x.Propose(putProposal())
+	x.Ready(&out)
+	if want := (raftpb.HardState{Term: 6, Vote: uint64(x.a), Commit: 13}); len(out.Frames) != 1 || out.Frames[0].HardState != want {
+		t.Errorf("the next entry gives the frames %+v, want one with %+v", out.Frames, want)
+	}
+}
