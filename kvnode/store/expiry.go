@@ -97,7 +97,7 @@ func (e *expiryCommitted) abandon() {
 func (w *worker) read(h *replicaHandle, r *Request) {
 	stale := request.Stale(r.Call)
 	if stale == nil {
-		h.raft.Read(&r.read)
+		w.readAtLeader(h, r)
 		return
 	}
 	now, at := w.store.config.Raft.Clock(), h.time.Load()

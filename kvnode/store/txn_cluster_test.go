@@ -109,6 +109,22 @@ func TestWaitingRequestsAreRefusedWhenTheirReplicaStopsServing(t *testing.T) {
 	}
 }
 
+// X23.
+func TestOnlyALeaderAnswersAnUnconfirmedReadAndNeedsNoFollower(t *testing.T) {
+	c := newClusterWith(t, 1, func(*cluster) {})
+	var leader ident.StoreID
+	c.eventually("an isolated leader answers", func() bool { // on a busy machine it may step down first
+		c.isolate(0)
+		c.ask(1, putCall("k", "v"))
+		leader = c.leader()
+		c.isolate(leader)
+		return c.call(leader, 1, unconfirmedGetCall("k")).GetGet() != nil
+	})
+	c.eventually("it refuses once it has stepped down", func() bool {
+		return c.call(leader, 1, unconfirmedGetCall("k")).GetError().GetReason() == kvpb.Reason_REASON_NOT_LEADER
+	})
+}
+
 func TestARestartedFollowerKnowsItsLocksWithoutAnEntry(t *testing.T) {
 	c, _ := newLockedCluster(t, 0)
 	follower := c.leader()%3 + 1

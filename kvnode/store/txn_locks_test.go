@@ -39,6 +39,15 @@ func TestReadsWaitForAnExclusiveLockAndSeeItsWrite(t *testing.T) {
 	}
 }
 
+func TestAnUnconfirmedReadWaitsForALock(t *testing.T) {
+	x := newTxnRig(t)
+	a := x.prepare(1, "k")
+	get := x.waits(unconfirmedGetCall("k"))
+	if x.must(finishCall(a, true)); string(get.GetGet().GetValue()) != "new" {
+		t.Errorf("got %v", get.Response)
+	}
+}
+
 func TestAReadUnderALeaseWaitsForALock(t *testing.T) {
 	x := newTxnRig(t, func(c *Config) { c.Leases, c.Boottime = true, func() shard.Instant { return 1 } })
 	x.must(getCall("k")) // its round starts the lease

@@ -8,12 +8,22 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 // txnRead is what a Fetch or an OpenTxns takes from worker.confirm to its reader.
 type txnRead struct {
 	version uint64 // the shard's; the view has every write up to it
 	locks   *fsm.Txns
+}
+
+// readAtLeader starts a read that only a leader serves. An unconfirmed one sees what is applied now (X23).
+func (w *worker) readAtLeader(h *replicaHandle, r *Request) {
+	if request.Unconfirmed(r.Call) && h.raft.Leads() && h.locks.Loaded() {
+		w.confirm(&r.read)
+		return
+	}
+	h.raft.Read(&r.read)
 }
 
 // checkFetch refuses a Fetch that the shard cannot serve.

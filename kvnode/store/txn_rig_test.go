@@ -190,6 +190,12 @@ func openTxnsCall() *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_OpenTxns{OpenTxns: &kvpb.OpenTxnsRequest{}}}
 }
 
+func unconfirmedGetCall(key string) *kvpb.Request {
+	call := getCall(key)
+	call.GetGet().Unconfirmed = true
+	return call
+}
+
 func staleGetCall(key string) *kvpb.Request {
 	call := getCall(key)
 	call.GetGet().Stale = &kvpb.Stale{MaxAgeMs: 600_000}

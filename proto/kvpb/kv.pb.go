@@ -934,7 +934,10 @@ type GetRequest struct {
 	WithHead bool `protobuf:"varint,5,opt,name=with_head,json=withHead,proto3" json:"with_head,omitempty"`
 	// Return a collection with its type and without a value. Without this or omit_value, a get of a
 	// collection fails with INVALID_ARGUMENT and wrong_type.
-	WithTypes     bool `protobuf:"varint,6,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	WithTypes bool `protobuf:"varint,6,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	// Set by routers, refused from clients: the leader need not confirm that it still leads, so the
+	// record may be outdated. The router checks it in a later request.
+	Unconfirmed   bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1007,6 +1010,13 @@ func (x *GetRequest) GetWithHead() bool {
 func (x *GetRequest) GetWithTypes() bool {
 	if x != nil {
 		return x.WithTypes
+	}
+	return false
+}
+
+func (x *GetRequest) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
 	}
 	return false
 }
@@ -4668,7 +4678,9 @@ type FetchRequest struct {
 	MaxBytes uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// None, or one for each key: as GetRequest.op, unless it is empty. A key may be named several
 	// times. Ops need feature level 7.
-	Ops           [][]byte `protobuf:"bytes,4,rep,name=ops,proto3" json:"ops,omitempty"`
+	Ops [][]byte `protobuf:"bytes,4,rep,name=ops,proto3" json:"ops,omitempty"`
+	// As in a get.
+	Unconfirmed   bool `protobuf:"varint,5,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4729,6 +4741,13 @@ func (x *FetchRequest) GetOps() [][]byte {
 		return x.Ops
 	}
 	return nil
+}
+
+func (x *FetchRequest) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return false
 }
 
 type FetchResponse struct {
@@ -9214,7 +9233,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x12#\n" +
 	"\rvalue_omitted\x18\x05 \x01(\bR\fvalueOmitted\x12,\n" +
-	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\"\xb5\x01\n" +
+	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\"\xd7\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
@@ -9224,7 +9243,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x02op\x18\x04 \x01(\fR\x02op\x12\x1b\n" +
 	"\twith_head\x18\x05 \x01(\bR\bwithHead\x12\x1d\n" +
 	"\n" +
-	"with_types\x18\x06 \x01(\bR\twithTypes\"\x95\x02\n" +
+	"with_types\x18\x06 \x01(\bR\twithTypes\x12 \n" +
+	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\"\x95\x02\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -9492,13 +9512,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"r\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"\x94\x01\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +
 	"omitValues\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x10\n" +
-	"\x03ops\x18\x04 \x03(\fR\x03ops\"w\n" +
+	"\x03ops\x18\x04 \x03(\fR\x03ops\x12 \n" +
+	"\vunconfirmed\x18\x05 \x01(\bR\vunconfirmed\"w\n" +
 	"\rFetchResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +

@@ -209,7 +209,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.store))
 		return
 	}
-	if !f.stale && !f.feed && !f.parked && !f.atStore { // a deposed leader may answer these
+	if !f.stale && !f.feed && !f.parked && !f.atStore && !request.Unconfirmed(f.req) { // a deposed leader may answer these
 		f.dispatcher.cache.Confirm(f.route, f.store)
 	}
 	if f.valueOmitted(r) {

@@ -134,7 +134,7 @@ func (tx *Tx) sendReads(f *fetch) {
 	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
 		l := f.unsent[0]
 		f.unsent = f.unsent[1:]
-		tx.runner.config.Start(l.request(), func(r *kvpb.Response) { results <- fetched{l.key, r} })
+		tx.runner.config.Start(l.request(tx.unconfirmed), func(r *kvpb.Response) { results <- fetched{l.key, r} })
 	}
 }
 
@@ -165,11 +165,11 @@ func (tx *Tx) keep(result fetched) error {
 	return tx.remember(result.key, read{GetResponse: result.response.GetGet()})
 }
 
-func (l lookup) request() *kvpb.Request {
+func (l lookup) request(unconfirmed bool) *kvpb.Request {
 	if l.op != nil {
 		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op}}}
 	}
-	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: l.key, WithHead: true}}}
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: l.key, WithHead: true, Unconfirmed: unconfirmed}}}
 }
 
 func getRequest(key []byte) *kvpb.Request {

@@ -24,6 +24,8 @@ type Job struct {
 	Keys [][]byte
 	// Overwrites is set if Run reads none of its Keys.
 	Overwrites bool
+	// Writes is set if Run will probably write. It changes only the cost of the job (X23).
+	Writes bool
 	// Guest is set if the job only joins the queue that holds its hashes, without holding them itself.
 	// A stream of such jobs then does not keep a queue alive (C17). They keep no order.
 	Guest bool

@@ -39,6 +39,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	s.tx.wrote = true
 	e.blind = e.blind || !used
 	if p := &s.tx.savepoint; p.open {
 		p.entries = append(p.entries, e)

@@ -100,6 +100,9 @@ func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	return &kvpb.GetResponse{Found: true, Version: tx.reads[string(key)].Version}
 }
 
+// Wrote reports whether the job has changed a key in this run, even if it has undone that.
+func (tx *Tx) Wrote() bool { return tx.wrote }
+
 // Holds reports whether all comparisons hold.
 func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{Compare: compares}}})

@@ -75,6 +75,7 @@ func (r *round) dropOverdue(now time.Time) {
 func (r *round) commit() error {
 	tx := newTx(r.runner)
 	defer tx.reset()
+	tx.unconfirmed = slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Writes })
 	for conflicts := 0; ; {
 		err := r.attempt(tx)
 		if r.separateJobs(err) || r.failJobsOfShard(err) {

@@ -86,8 +86,10 @@ type Tx struct {
 
 	runner   *Runner // nil while a job is being located
 	confined bool    // see confine.go
-	clock    clock
-	failed   map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
+	// unconfirmed says that the reads of this attempt may be outdated when they arrive (X23).
+	unconfirmed bool
+	clock       clock
+	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
 	nodes  nodes
 	scout  scout
@@ -97,8 +99,9 @@ type Tx struct {
 	// Of the current job.
 	job         *Job
 	limit       *limit
-	first       []byte  // key
-	rerun       bool    // it has been suspended once
+	first       []byte // key
+	rerun       bool   // it has been suspended once
+	wrote       bool
 	readFailed  bool    // its error is that of the shard
 	ttlFromRead bool    // see clock
 	records     records // of its current command
@@ -275,6 +278,7 @@ func (tx *Tx) begin(j *Job) {
 	if j.oneHash {
 		tx.first = j.Keys[0]
 	}
+	tx.wrote = false
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
@@ -309,6 +313,7 @@ func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
 	tx.confined = tx.confined || c.confine
+	tx.unconfirmed = false
 	for i, op := range c.reads {
 		_ = tx.remember(op.GetGet().Key, read{c.answers[i].GetGet(), true}) // load tries again
 	}

@@ -11,7 +11,8 @@ import (
 
 // Keys are read at different moments, so a job can see a state that never existed. The commit
 // detects that, but a job may fail or loop on such a state and never get there. The reads are
-// therefore also validated before a job's error counts, and while a job runs for long.
+// therefore also validated before a job's error counts, and while a job runs for long. That also
+// covers unconfirmed reads, of which even a single one may be outdated (X23).
 
 // validateEvery is far above the time of an ordinary run, which thus sends no further request.
 const validateEvery = 50 * time.Millisecond
@@ -77,9 +78,10 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// consistent reports whether the keys that were read are known to show one moment.
+// consistent reports whether the keys that were read are known to show one moment within the
+// calls of the jobs.
 func (tx *Tx) consistent() bool {
-	if tx.compared <= max(1, tx.validated) {
+	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed {
 		return true
 	}
 	for key, e := range tx.entries {

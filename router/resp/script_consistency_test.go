@@ -61,6 +61,23 @@ func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
 	}
 }
 
+// X23.
+func TestAScriptReadsUnconfirmedOnlyWhileItKeepsWriting(t *testing.T) {
+	var unconfirmed atomic.Int64
+	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		if r.GetGet().GetUnconfirmed() {
+			unconfirmed.Add(1)
+		}
+		return nil
+	}}, nil)
+	for range 20 {
+		c.Do("eval", "if tonumber(redis.call('get', KEYS[1]) or 0) < 10 then redis.call('incr', KEYS[1]) end", "1", "k")
+	}
+	if n := unconfirmed.Load(); n != 3 {
+		t.Errorf("%d reads were unconfirmed, want those of the ninth to the eleventh call", n)
+	}
+}
+
 func TestAScriptDoesNotFailOnAStateThatNeverExisted(t *testing.T) {
 	for _, mishap := range []string{
 		"while true do end",

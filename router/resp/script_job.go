@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
@@ -66,6 +67,7 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 			j.classify(&steps[i])
 		}
 	}
+	j.submission.Writes = slices.ContainsFunc(steps, func(s step) bool { return s.script != nil && s.script.script.usuallyWrites() })
 	req := keyRequest{job: j, wholeTag: true}
 	if len(keys) > 0 {
 		req.key = keys[0]

@@ -16,7 +16,15 @@ import (
 type compiledScript struct {
 	*script.Script
 	reach atomic.Uint32
+	// writingRuns counts the latest runs in a row that wrote, up to trustedRuns.
+	writingRuns atomic.Uint32
 }
+
+// trustedRuns must have written in a row before a script is expected to write (X23). A wrong guess
+// costs a log entry, and a right one saves a read round.
+const trustedRuns = 8
+
+func (s *compiledScript) usuallyWrites() bool { return s.writingRuns.Load() >= trustedRuns }
 
 // The reach of a script only grows.
 const (
@@ -44,6 +52,12 @@ func (j *job) classify(s *step) {
 func (s *compiledScript) noteRun(j *job) {
 	if j.oneHash && s.reach.Load() == untried {
 		s.reach.CompareAndSwap(untried, staysInHash)
+	}
+	switch {
+	case !j.tx.Wrote():
+		s.writingRuns.Store(0)
+	case !s.usuallyWrites():
+		s.writingRuns.Add(1)
 	}
 }
 

@@ -48,11 +48,15 @@ func (t *Txn) beginRead() phase {
 	}
 	// The shards share the limit of a response, so that the router's memory does not grow with their number.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
+	unconfirmed := r.needsSecondRound() && t.failedReads == 0 // X23
 	for _, f := range r.fetches {
-		f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops, OmitValues: !f.values, MaxBytes: uint32(share)})
+		f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops, OmitValues: !f.values, MaxBytes: uint32(share), Unconfirmed: unconfirmed})
 	}
 	return r
 }
+
+// needsSecondRound reports whether no records of the first round can give the result alone.
+func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
 	r := &read{txn: txn, items: make(map[item]position, len(txn.Compare)+len(txn.ThenOps))}
@@ -173,6 +177,9 @@ func (r *read) resize(t *Txn) bool {
 
 // isOfOneMoment reports whether the first round alone gives the result.
 func (r *read) isOfOneMoment(validate bool) bool {
+	if r.needsSecondRound() {
+		return false
+	}
 	if f := r.fetches[0]; len(r.fetches) == 1 && (len(f.keys) == 1 || slices.Max(f.first.Stamps) <= f.first.Version) {
 		return true
 	}

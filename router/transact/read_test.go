@@ -47,6 +47,29 @@ func TestAReadTakesNoMoreFetchesThanItNeeds(t *testing.T) {
 	}
 }
 
+// X23.
+func TestOnlyAFetchThatAnotherChecksIsUnconfirmed(t *testing.T) {
+	w := newWorld(t)
+	for _, c := range []struct {
+		name        string
+		txn         *kvpb.TxnRequest
+		unconfirmed []bool
+	}{
+		{"one shard", then(get(w.a), get("{"+w.a+"}")), []bool{false}},
+		{"two shards", then(get(w.a), get(w.b)), []bool{true, true, false, false}},
+		{"a failed comparison", &kvpb.TxnRequest{Compare: []*kvpb.Compare{ifValue(w.a, "x"), ifValue(w.b, "1")}}, []bool{false, false}},
+	} {
+		var got []bool
+		w.begin(c.txn, transact.Options{}).runWith(func(s *transact.Step) *kvpb.Response {
+			got = append(got, s.Request.GetFetch().Unconfirmed)
+			return w.execute(s)
+		})
+		if !slices.Equal(got, c.unconfirmed) {
+			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
 func TestAReadNoticesAKeyThatCameAndWent(t *testing.T) {
 	w := newWorld(t)
 	r := w.begin(then(get(w.a), get(w.b)), transact.Options{}).deliver(fetch) // a is absent

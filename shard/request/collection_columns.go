@@ -15,7 +15,7 @@ import (
 const opReadName = "collection_read"
 
 // hasInternals reports whether a request of a public kind has an op or asks for a head. Their formats
-// belong to the feature level, and are no interface for clients (C23).
+// belong to the feature level, and are no interface for clients (C23). Nor are unconfirmed reads (X23).
 func hasInternals(r *kvpb.Request) bool {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
@@ -30,8 +30,11 @@ func hasInternals(r *kvpb.Request) bool {
 	return false
 }
 
-func isInternalGet(get *kvpb.GetRequest) bool { return len(get.GetOp()) > 0 || get.GetWithHead() }
-func isOp(w *kvpb.GenericWrite) bool          { return w.GetOp() == uint32(command.Collection) }
+func isInternalGet(get *kvpb.GetRequest) bool {
+	return len(get.GetOp()) > 0 || get.GetWithHead() || get.GetUnconfirmed()
+}
+
+func isOp(w *kvpb.GenericWrite) bool { return w.GetOp() == uint32(command.Collection) }
 
 func isInternalTxnOp(op *kvpb.TxnOp) bool {
 	return isInternalGet(op.GetGet()) || isOp(op.GetWrite().GetGeneric())

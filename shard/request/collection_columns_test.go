@@ -33,7 +33,8 @@ func inEveryForm(r *kvpb.Request) []*kvpb.Request {
 // C23.
 func TestOnlyRoutersMaySendOpsAndAskForHeads(t *testing.T) {
 	head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: listKey, WithHead: true}}}
-	for _, internal := range []*kvpb.Request{write.OpWrite(listKey, pushOp, 0), write.OpRead(listKey, lenOp), head} {
+	unconfirmed := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: listKey, Unconfirmed: true}}}
+	for _, internal := range []*kvpb.Request{write.OpWrite(listKey, pushOp, 0), write.OpRead(listKey, lenOp), head, unconfirmed} {
 		for _, r := range inEveryForm(internal) {
 			if Check(r).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED || CheckOwn(r) != nil {
 				t.Errorf("%v from a client: %v; from the router: %v", r, Check(r), CheckOwn(r))

@@ -71,6 +71,11 @@ func OnlyDeletes(r *kvpb.Request) bool { return kinds[KindOf(r)].onlyDeletes(r) 
 // Stale returns how old the state may be that a read sees. Nil means that only the leader may answer.
 func Stale(r *kvpb.Request) *kvpb.Stale { return kinds[KindOf(r)].stale(r) }
 
+// Unconfirmed reports whether a leader may answer a read without asking its followers (X23).
+func Unconfirmed(r *kvpb.Request) bool {
+	return r.GetGet().GetUnconfirmed() || r.GetFetch().GetUnconfirmed()
+}
+
 // Parts counts the operations and comparisons in a batch or transaction: all of them, and the most
 // that can run. Other kinds have none.
 func Parts(r *kvpb.Request) (all, run int) { return kinds[KindOf(r)].parts(r) }
