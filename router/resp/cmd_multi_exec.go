@@ -103,9 +103,12 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 }
 
 // planRequests plans a command that has a plan.
-func planRequests(in invocation) step {
-	p := planner{name: in.cmd.name}
-	r := in.cmd.plan(&p, in.args)
+func planRequests(in invocation) step { return new(planner).planStep(in) }
+
+// planStep plans a command with a planner that has no requests.
+func (p *planner) planStep(in invocation) step {
+	p.name, p.refusal = in.cmd.name, ""
+	r := in.cmd.plan(p, in.args)
 	if p.refusal != "" {
 		return step{reply: fails(p.refusal)}
 	}

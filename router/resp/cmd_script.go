@@ -1,12 +1,6 @@
 package resp
 
-import (
-	"context"
-	"sync"
-	"time"
-
-	"github.com/miruvor/miruvor/router/script"
-)
+import "time"
 
 func scriptCommand() command {
 	const everywhere = "request_policy:all_nodes response_policy:all_succeeded"
@@ -97,7 +91,7 @@ func runScriptFlush(c *conn, w *writer, args [][]byte) {
 }
 
 func runScriptKill(c *conn, w *writer, _ [][]byte) {
-	killed := c.server.running.kill(killAfter)
+	killed := c.server.engine.Kill(killAfter)
 	if !killed {
 		w.fail("NOTBUSY No scripts in execution right now.")
 		return
@@ -108,42 +102,3 @@ func runScriptKill(c *conn, w *writer, _ [][]byte) {
 
 // killAfter spares the ordinary scripts that run beside a stuck one.
 const killAfter = 100 * time.Millisecond
-
-// runningScripts is the set of scripts that SCRIPT KILL can stop.
-type runningScripts struct {
-	mu  sync.Mutex
-	all map[*runningScript]bool
-}
-
-type runningScript struct {
-	began  time.Time
-	cancel context.CancelCauseFunc
-}
-
-// begin returns the context of a run. The caller must call end.
-func (r *runningScripts) begin(parent context.Context) (ctx context.Context, end func()) {
-	ctx, cancel := context.WithCancelCause(parent)
-	run := &runningScript{time.Now(), cancel}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.all[run] = true
-	return ctx, func() {
-		cancel(nil)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		delete(r.all, run)
-	}
-}
-
-// kill stops the scripts that have run for at least age, and reports whether there were any.
-func (r *runningScripts) kill(age time.Duration) (killed bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for run := range r.all {
-		if time.Since(run.began) >= age {
-			run.cancel(script.ErrKilled)
-			killed = true
-		}
-	}
-	return killed
-}

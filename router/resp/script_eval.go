@@ -119,20 +119,20 @@ func (s *scriptCall) run(j *job) (err error) {
 		s.tracking.beginRun()
 	}
 	server := s.conn.server
-	ctx, end := server.running.begin(j.ctx)
-	defer end()
-	w := memoryWriter()
+	scratch := callScratches.Get().(*callScratch)
+	defer scratch.release()
 	s.afterCommit = nil
 	j.script = s.script
 	allowed := s.allowed
 	if j.scouting {
 		allowed = nil
 	}
-	s.output, err = server.engine.Run(ctx, s.script.Script, script.Request{
+	s.output, err = server.engine.Run(j.ctx, s.script.Script, script.Request{
 		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.scouting,
 		Call: func(args [][]byte, proto int) ([]byte, error) {
+			w := &scratch.writer
 			w.buf, w.proto = w.buf[:0], proto
-			err := s.call(j, w, args)
+			err := s.call(j, scratch, args)
 			return w.buf, err
 		},
 	}, nil)
@@ -152,8 +152,9 @@ func (s *scriptCall) run(j *job) (err error) {
 	return err
 }
 
-// call is redis.call. The script sees what it writes to w; an error ends the job.
-func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
+// call is redis.call. The script sees what it writes to the scratch; an error ends the job.
+func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
+	w := &scratch.writer
 	cmd, errText := s.find(args)
 	if errText == "" && !j.scouting {
 		errText = s.permit(cmd, args)
@@ -171,12 +172,12 @@ func (s *scriptCall) call(j *job, w *writer, args [][]byte) error {
 	case cmd.plan == nil:
 		cmd.local(s.conn, w, args)
 	default:
-		step := planRequests(in)
+		step := scratch.plan(in)
 		if errText := j.permit(cmd.name, step.requests...); errText != "" {
 			w.fail(errText)
 			return nil
 		}
-		size, err := j.execute(&step)
+		size, err := j.execute(step)
 		if err == nil && s.tracking != nil {
 			err = s.tracking.record(j, cmd, args)
 		}

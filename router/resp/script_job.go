@@ -19,6 +19,9 @@ const (
 
 var errJobReplyTooLarge = script.Error(fmt.Sprintf("ERR the replies have more than %d bytes; nothing was written: ask for less", maxJobReplyBytes))
 
+// jobDone is the response of every job, which keeps its own results.
+var jobDone = &kvpb.Response{}
+
 // job is an EVAL, an EXEC or a composed command that runs as an optimistic transaction (T8).
 //
 // What these commands write depends on what they read, so they cannot be planned as requests. The
@@ -103,7 +106,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 		j.tx = nil
 		j.body, j.keys, s.Keys = nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
 		j.err = err
-		respond(&kvpb.Response{})
+		respond(jobDone)
 	}
 	j.conn.server.runner.Submit(s)
 }

@@ -148,7 +148,6 @@ type Server struct {
 	runner     *optimistic.Runner
 	engine     *script.Engine
 	scripts    *sharedScripts
-	running    runningScripts
 	tracking   *tracking.Table
 	events     eventSetting
 	follower   follower
@@ -201,7 +200,6 @@ func New(c Config) (*Server, error) {
 	})
 	s.engine = script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)
-	s.running.all = map[*runningScript]bool{}
 	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
 	s.follower = follower{server: s, listeners: map[*conn]struct{}{}}
@@ -330,7 +328,7 @@ func (s *Server) Stop(ctx context.Context) {
 	select {
 	case <-done:
 	case <-ctx.Done():
-		s.running.kill(0)
+		s.engine.Kill(0)
 		for _, c := range s.list() {
 			_ = c.net.Close()
 		}

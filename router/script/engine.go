@@ -30,7 +30,7 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// ErrKilled is the cause with which SCRIPT KILL cancels a run.
+// ErrKilled is the error of a run that Kill has aborted.
 const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
 
 // Config bounds each run. Zero fields take their defaults.
@@ -62,6 +62,9 @@ type Engine struct {
 	states                sync.Pool
 	largeRuns             chan struct{} // a semaphore, see smallRunBytes
 	logRate               *rate.Limiter
+
+	mu      sync.Mutex
+	running map[*state]time.Time // when each run began
 }
 
 // NewEngine returns an engine. It needs no closing.
@@ -75,6 +78,7 @@ func NewEngine(cfg Config) *Engine {
 		errTimeout: Error(fmt.Sprintf(exceeded, "time", cfg.Timeout)),
 		errMemory:  Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
 		globals:    baseLibrary(),
+		running:    map[*state]time.Time{},
 		largeRuns:  make(chan struct{}, maxLargeRuns),
 		logRate:    rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
 	}
@@ -87,16 +91,15 @@ func NewEngine(cfg Config) *Engine {
 // script that raises an error yields an error reply and a nil error.
 //
 // A non-nil error means that the run was aborted, and the caller must discard its
-// writes. It is the error of req.Call, the cause of ctx, or an Error for a limit.
+// writes. It is the error of req.Call, the cause of ctx, or an Error for a limit or Kill.
 func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, e.cfg.Timeout, e.errTimeout)
-	defer cancel()
 	s := e.states.Get().(*state)
 	s.run = run{
 		ctx: ctx, done: ctx.Done(), script: script, req: req, reply: dst, proto: 2,
 		json: defaultJSONOptions, memory: memory{measureAt: min(smallRunBytes, e.cfg.MaxBytes)},
 	}
-	defer s.release()
+	e.begin(s)
+	defer e.end(s)
 
 	thread := s.threads[0]
 	thread.Push(s.enter)
@@ -109,6 +112,36 @@ func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byt
 		return appendLine(dst, '-', s.describe(thrown)), nil
 	}
 	return s.reply, nil
+}
+
+func (e *Engine) begin(s *state) {
+	s.timeLimit.Reset(e.cfg.Timeout)
+	now := time.Now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.running[s] = now
+}
+
+// end reuses the state, unless its timer or Kill may have stopped it.
+func (e *Engine) end(s *state) {
+	e.mu.Lock()
+	delete(e.running, s)
+	e.mu.Unlock()
+	inTime := s.timeLimit.Stop()
+	s.release(inTime && s.stopped.Err() == nil)
+}
+
+// Kill aborts the runs that have lasted at least age with ErrKilled, and reports whether there were any.
+func (e *Engine) Kill(age time.Duration) (killed bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for s, began := range e.running {
+		if time.Since(began) >= age {
+			s.stop(ErrKilled)
+			killed = true
+		}
+	}
+	return killed
 }
 
 // runMain calls the script and encodes its result. Both count against the limits.

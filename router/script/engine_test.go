@@ -187,8 +187,11 @@ func TestDepthAndSizeAreBounded(t *testing.T) {
 func TestPcallCatchesNeitherAKillNorAFailedCall(t *testing.T) {
 	const source = `while true do pcall(function() redis.pcall('x') while true do end end) end`
 	e := script.NewEngine(script.Config{Timeout: never})
-	ctx, kill := context.WithCancelCause(t.Context())
-	if got := eval(ctx, e, source, func() error { kill(script.ErrKilled); return nil }); got != script.ErrKilled.Error() {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	if got := eval(ctx, e, source, func() error { cancel(errors.New("outdated")); return nil }); got != "outdated" {
+		t.Errorf("canceled: %q", got)
+	}
+	if got := eval(t.Context(), e, source, func() error { e.Kill(0); return nil }); got != script.ErrKilled.Error() {
 		t.Errorf("killed: %q", got)
 	}
 	if got := eval(t.Context(), e, source, func() error { return errors.New("conflict") }); got != "conflict" {

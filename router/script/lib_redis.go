@@ -10,6 +10,8 @@ import (
 const (
 	logLinesPerSecond = 100
 	maxLogLineBytes   = 1024
+	// The short arguments of a command share an allocation. It is small, because any of them keeps it alive.
+	sharedArgBytes = 64
 )
 
 func redisLibrary() *lua.LTable {
@@ -74,16 +76,24 @@ func (c call) commandArgs() (args [][]byte, problem string) {
 		return nil, "Please specify at least one argument for this redis lib call"
 	}
 	args = make([][]byte, c.GetTop())
+	room := make([]byte, sharedArgBytes)
 	for i := range args {
+		var text string
 		switch v := c.Get(i + 1).(type) {
 		case lua.LString:
 			c.charge(len(v))
-			args[i] = []byte(v)
+			text = string(v)
 		case lua.LNumber:
-			args[i] = []byte(formatNumber(float64(v), exactDigits))
+			text = formatNumber(float64(v), exactDigits)
 		default:
 			return nil, "Lua redis lib command arguments must be strings or integers"
 		}
+		if len(text) > len(room) {
+			args[i] = []byte(text)
+			continue
+		}
+		n := copy(room, text)
+		args[i], room = room[:n:n], room[n:]
 	}
 	return args, ""
 }

@@ -61,6 +61,8 @@ func (s *state) account(n int) {
 			s.large = true
 		case <-s.done:
 			s.poll()
+		case <-s.stopped.Done():
+			s.poll()
 		}
 	}
 	if !s.large {

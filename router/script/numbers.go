@@ -13,11 +13,15 @@ const (
 	luaDigits   = 14 // of tostring and concatenation
 	exactDigits = 17 // of command arguments and double replies
 	spaces      = " \t\n\v\f\r"
+	// Integers below maxPlainInteger have at most luaDigits, so they are written in full.
+	maxPlainInteger = 1e14
 )
 
 // formatNumber is C's %.*g.
 func formatNumber(n float64, digits int) string {
 	switch {
+	case n != 0 && n == math.Trunc(n) && math.Abs(n) < maxPlainInteger:
+		return strconv.FormatInt(int64(n), 10)
 	case finite(n):
 		return strconv.FormatFloat(n, 'g', digits, 64)
 	case math.IsNaN(n) && math.Signbit(n):
@@ -34,6 +38,9 @@ func finite(n float64) bool { return !math.IsNaN(n) && !math.IsInf(n, 0) }
 
 // parseNumber is C's strtod on a whole string.
 func parseNumber(s string) (float64, bool) {
+	if n, ok := parseDigits(s); ok {
+		return n, true
+	}
 	s = strings.Trim(cString(s), spaces)
 	switch { // ParseFloat takes no sign here
 	case strings.EqualFold(s, "-nan"):
@@ -46,6 +53,20 @@ func parseNumber(s string) (float64, bool) {
 	}
 	n, err := strconv.ParseFloat(s, 64)
 	return n, (err == nil || errors.Is(err, strconv.ErrRange)) && !strings.Contains(s, "_")
+}
+
+// parseDigits reads the most common numbers: counts, lengths and times.
+func parseDigits[T string | []byte](s T) (n float64, ok bool) {
+	if len(s) == 0 || len(s) > luaDigits {
+		return 0, false
+	}
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return 0, false
+		}
+		n = n*10 + float64(s[i]-'0')
+	}
+	return n, true
 }
 
 // truncate converts as C does on x86, whatever the platform.

@@ -36,7 +36,10 @@ func (r *replyReader) read() lua.LValue {
 	case '(':
 		return r.tableOf("big_number", r.newString(line))
 	}
-	n, _ := parseNumber(string(line))
+	n, ok := parseDigits(line)
+	if !ok {
+		n, _ = parseNumber(string(line))
+	}
 	switch {
 	case kind == ':':
 		return lua.LNumber(n)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"time"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -44,6 +45,11 @@ type state struct {
 	// upvalues of a thread, which would detach closures outside the pcall from
 	// their variables if they shared its thread.
 	threads []*lua.LState
+	// stopped ends at the time limit of a run, or by Kill. The state is then dropped, so all its runs
+	// can share the context and the timer.
+	stopped   context.Context
+	stop      context.CancelCauseFunc
+	timeLimit *time.Timer
 	run
 }
 
@@ -81,13 +87,30 @@ func (t *threadContext) Done() <-chan struct{} {
 		t.chargedSlots += grown
 		t.state.account(grown * stackSlotBytes)
 	}
+	if t.state.stopped.Err() != nil {
+		return t.state.stopped.Done()
+	}
 	return t.state.done
 }
 
-func (t *threadContext) Err() error { return t.state.ctx.Err() }
+func (t *threadContext) Err() error { return t.state.interruption() }
+
+// interruption returns why the run must end, or nil.
+func (s *state) interruption() error {
+	switch {
+	case s.stopped.Err() != nil:
+		return context.Cause(s.stopped)
+	case s.ctx.Err() != nil:
+		return context.Cause(s.ctx)
+	}
+	return nil
+}
 
 func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
+	stopped, stop := context.WithCancelCause(context.Background())
+	s.stopped, s.stop = stopped, stop
+	s.timeLimit = time.AfterFunc(e.cfg.Timeout, func() { stop(e.errTimeout) })
 	for k, v := range entries(e.globals) {
 		s.globals.RawSet(k, v)
 	}
@@ -119,11 +142,11 @@ func (s *state) addThread() {
 }
 
 // release ends a run. Only a small state that ended in order is reused.
-func (s *state) release() {
+func (s *state) release(reusable bool) {
 	if s.large {
 		<-s.engine.largeRuns
 	}
-	if s.large || s.aborted != nil || len(s.threads) > maxIdleThreads {
+	if !reusable || s.large || s.aborted != nil || len(s.threads) > maxIdleThreads {
 		return
 	}
 	for _, thread := range s.threads {
@@ -146,8 +169,8 @@ func (s *state) protect(thread *lua.LState) lua.LValue {
 	case !failed:
 		return nil
 	case s.aborted != nil:
-	case s.ctx.Err() != nil:
-		s.aborted = context.Cause(s.ctx)
+	case s.interruption() != nil:
+		s.aborted = s.interruption()
 	case failure.Type == lua.ApiErrorPanic:
 		s.aborted = Error("ERR Script failed in the interpreter and had no effect: " + failure.Object.String())
 	}
@@ -211,8 +234,8 @@ func (s *state) abort(err error) {
 // poll aborts a run that is out of time or killed. Every loop in Go whose length
 // the script chooses calls it, directly or through charge or grow.
 func (s *state) poll() {
-	if s.ctx.Err() != nil {
-		s.abort(context.Cause(s.ctx))
+	if err := s.interruption(); err != nil {
+		s.abort(err)
 	}
 }
 

@@ -1,0 +1,40 @@
+package resp
+
+import "sync"
+
+// maxScratchBytes bounds the reply buffer of a callScratch that is reused.
+const maxScratchBytes = 4 << 10
+
+// callScratch is the memory that each redis.call of a run needs until it has written its reply.
+type callScratch struct {
+	writer  writer
+	planner planner
+	step    step
+}
+
+var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
+
+// plan is planRequests. The step is valid until the next call.
+func (s *callScratch) plan(in invocation) *step {
+	s.reset()
+	planned := s.planner.planStep(in)
+	s.step.requests, s.step.reply = planned.requests, planned.reply
+	return &s.step
+}
+
+func (s *callScratch) reset() {
+	s.planner.reset()
+	responses := s.step.responses
+	if cap(responses) > window {
+		responses = nil
+	}
+	clear(responses)
+	s.step = step{responses: responses[:0]}
+}
+
+func (s *callScratch) release() {
+	s.reset()
+	if cap(s.writer.buf) <= maxScratchBytes {
+		callScratches.Put(s)
+	}
+}
