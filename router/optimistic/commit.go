@@ -18,6 +18,7 @@ const (
 // commit is a Txn that compares what a round has read, with or without its writes.
 type commit struct {
 	txn  *kvpb.TxnRequest
+	put  *kvpb.Request  // instead of txn; see commitAsPut
 	hash partition.Hash // of one of its keys
 	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
 	small bool
@@ -31,7 +32,8 @@ func (tx *Tx) commitRequest() commit {
 		if len(e.ops) > 0 {
 			writes = e.appendOps(writes)
 		} else if e.written() {
-			writes = append(writes, write.ToTxn(e.request()))
+			w := e.write()
+			writes = append(writes, write.ToTxn(w.Request()))
 		}
 	}
 	if len(writes) == 0 && tx.consistent() {
@@ -46,8 +48,25 @@ func (tx *Tx) commitRequest() commit {
 	return c
 }
 
-// request returns one write with the effect of all writes to the entry.
-func (e entry) request() *kvpb.Request {
+// commitAsPut returns a conditional put, if the attempt has only read and replaced one small string. That
+// costs the stores less than a Txn. But its failure lacks the shard's time, so another read must follow.
+func (tx *Tx) commitAsPut() (c commit, ok bool) {
+	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes {
+		return c, false
+	}
+	for key, e := range tx.entries {
+		w := e.write()
+		if !e.written() || len(e.ops) > 0 || w.Op != command.Put {
+			return c, false
+		}
+		w.Condition = conditionOf(tx.reads[key].GetResponse)
+		c = commit{put: w.Request(), hash: e.hash}
+	}
+	return c, true
+}
+
+// write returns one write with the effect of all writes to the entry.
+func (e entry) write() write.Write {
 	w := write.Write{Op: command.Put, Key: e.key, Value: e.value, Expiry: e.newExpiry}
 	switch {
 	case !e.exists:
@@ -57,7 +76,7 @@ func (e entry) request() *kvpb.Request {
 	case e.newExpiry == nil:
 		w.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
 	}
-	return w.Request()
+	return w
 }
 
 // comparison returns a commit without writes that succeeds if no key that was read has changed.
@@ -83,23 +102,28 @@ func (tx *Tx) comparison() commit {
 
 // Unchanged returns the comparison that holds while a key is as it was read. Nil means absent.
 func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
+	return &kvpb.Compare{Key: key, Condition: conditionOf(was)}
+}
+
+func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 	if was.GetFound() {
-		return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Version{Version: was.Version}}}
+		return &kvpb.Condition{Is: &kvpb.Condition_Version{Version: was.Version}}
 	}
-	return &kvpb.Compare{Key: key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}
+	return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
 }
 
 // send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
 // the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
 func (r *Runner) send(c commit) error {
+	if c.put != nil {
+		return r.sendPut(c)
+	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
 		return r.sendOverAnyKeys(request, c.hash, c.ops)
 	}
 	reads := c.txn.ElseOps
-	responses := make(chan *kvpb.Response, 1)
-	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
-	response := <-responses
+	response := r.call(request)
 	switch d := response.GetError(); {
 	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
 		return &conflict{hash: c.hash} // the new values did not fit into the response
@@ -109,6 +133,23 @@ func (r *Runner) send(c commit) error {
 		return &conflict{hash: c.hash, reads: reads, answers: response.GetTxn().Answers}
 	}
 	return nil
+}
+
+func (r *Runner) sendPut(c commit) error {
+	response := r.call(c.put)
+	if d := response.GetError(); d != nil {
+		return kvpb.Error(d)
+	}
+	if !response.GetPut().Applied {
+		return &conflict{hash: c.hash}
+	}
+	return nil
+}
+
+func (r *Runner) call(request *kvpb.Request) *kvpb.Response {
+	responses := make(chan *kvpb.Response, 1)
+	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
+	return <-responses
 }
 
 // sendOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.

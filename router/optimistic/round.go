@@ -74,7 +74,7 @@ func (r *round) dropOverdue(now time.Time) {
 // commit repeats attempts until one has no conflict.
 func (r *round) commit() error {
 	tx := newTx(r.runner)
-	defer tx.reset()
+	defer tx.close()
 	tx.unconfirmed = slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Writes })
 	for conflicts := 0; ; {
 		err := r.attempt(tx)
@@ -114,8 +114,8 @@ func (r *round) attempt(tx *Tx) error {
 	if err := r.runJobs(tx); err != nil {
 		return err
 	}
-	c := tx.commitRequest()
-	if c.txn == nil {
+	c := r.commitRequest(tx)
+	if c.txn == nil && c.put == nil {
 		return nil
 	}
 	ready := time.Now()
@@ -129,6 +129,17 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	r.runner.Commits.Add(1)
 	return nil
+}
+
+// commitRequest prefers a put where a conflict is unlikely: in the first attempt of a job that was
+// expected to write, and whose key is too cold for others to have joined its round.
+func (r *round) commitRequest(tx *Tx) commit {
+	if tx.unconfirmed && len(r.jobs) == 1 {
+		if c, ok := tx.commitAsPut(); ok {
+			return c
+		}
+	}
+	return tx.commitRequest()
 }
 
 // failJobsOfShard finishes the jobs that use the shard which refused the commit, if other jobs

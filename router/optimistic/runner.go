@@ -134,7 +134,7 @@ func (r *Runner) Submit(j *Job) {
 
 // locate runs a job up to its first key, and queues it there. A job without keys ends here.
 func (r *Runner) locate(j *Job) {
-	tx := &Tx{}
+	tx := &Tx{tables: &tables{}}
 	r.running <- struct{}{}
 	err := j.run(j.Context, tx)
 	<-r.running

@@ -113,14 +113,27 @@ type Tx struct {
 	compared  int // entries that are not blind
 	validated int // compared when the run last found them unchanged; a run only adds entries
 
-	reads   map[string]read // from the shard, whether used or not
-	entries map[string]entry
-	undo    map[string]entry // what the current job replaced
+	*tables
 
 	size
 	readBytes int
 	held      int // bytes for which the budget is charged
 }
+
+// tables are the keys of a Tx. Even with one key they take 3 KiB, so small ones are reused.
+type tables struct {
+	reads   map[string]read // from the shard, whether used or not
+	entries map[string]entry
+	undo    map[string]entry // what the current job replaced
+	grown   bool             // beyond maxReusedKeys
+}
+
+// maxReusedKeys fit the smallest size of a map.
+const maxReusedKeys = 8
+
+var spareTables = sync.Pool{New: func() any {
+	return &tables{reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{}}
+}}
 
 // read is a key's record in the shard.
 type read struct {
@@ -157,10 +170,17 @@ func (e *entry) size() size {
 }
 
 func newTx(r *Runner) *Tx {
-	return &Tx{
-		runner: r, confined: r.Confined(), clock: newClock(),
-		reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{},
+	return &Tx{runner: r, confined: r.Confined(), clock: newClock(), tables: spareTables.Get().(*tables)}
+}
+
+// close ends the use of a Tx.
+func (tx *Tx) close() {
+	tx.reset()
+	if !tx.grown {
+		clear(tx.undo)
+		spareTables.Put(tx.tables)
 	}
+	tx.tables = nil
 }
 
 func (tx *Tx) remember(key []byte, r read) error {
@@ -236,6 +256,7 @@ func (tx *Tx) store(e entry) error {
 	if !used {
 		keys++
 	}
+	tx.grown = tx.grown || keys > maxReusedKeys
 	if !tx.limit.allows(keys, grown) {
 		return tx.limit.err
 	}
@@ -329,6 +350,7 @@ func (tx *Tx) reset() {
 	tx.held = 0
 	tx.compared = 0
 	tx.failed = nil
+	tx.grown = tx.grown || len(tx.reads) > maxReusedKeys
 	clear(tx.reads)
 	clear(tx.entries)
 }

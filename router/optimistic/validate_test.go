@@ -16,7 +16,8 @@ func TestNothingComesOfAnOutdatedRead(t *testing.T) {
 	for name, ifAbsent := range map[string]func(*Tx) error{
 		"returns": func(*Tx) error { return nil },
 		"fails":   func(*Tx) error { return errors.New("absent") },
-		"writes":  writes(command.Delete, "a"),
+		"deletes": writes(command.Delete, "a"),
+		"puts":    writes(command.Put, "a"),
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, outdated, found := newCluster(t), 0, false
@@ -40,7 +41,7 @@ func TestNothingComesOfAnOutdatedRead(t *testing.T) {
 				return ifAbsent(tx)
 			}
 			c.Submit(j)
-			if err := <-done; err != nil || !found || outdated != 1 || !c.data.Get("a").Found {
+			if err := <-done; err != nil || !found || outdated != 1 || string(c.data.Get("a").Value) != "1" {
 				t.Errorf("a job that %s after %d outdated reads: found %v, error %v", name, outdated, found, err)
 			}
 		})
