@@ -62,6 +62,7 @@ type Machine struct {
 	bytesReturned int     // of previous values in the current entry's outcomes
 	loaded        bool    // Load has run
 	changed       bool    // conf has changed since the last Flush
+	outcomeUnused bool    // the current command has no proposal, and no later one depends on the entry's budget
 	nodes         nodesOf // scratch
 	key           []byte  // scratch
 	value         []byte  // scratch
@@ -261,6 +262,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			m.applySplit(&c, e, run)
 			continue
 		}
+		m.outcomeUnused = len(proposals) == 0 && n == h.Count-1
 		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
 			return err

@@ -33,7 +33,8 @@ const (
 func encodePart(c *command.Command, nowMs uint64, l level.Level) []byte {
 	stored := *c
 	stored.Session = command.Session{}
-	return stored.AppendTo(command.AppendHeader(nil, command.Header{Time: nowMs, Count: 1, Level: l}))
+	var room [512]byte // most parts fit, and then take one allocation of their size
+	return bytes.Clone(stored.AppendTo(command.AppendHeader(room[:0], command.Header{Time: nowMs, Count: 1, Level: l})))
 }
 
 func decodePart(data []byte) (h command.Header, c command.Command, err error) {

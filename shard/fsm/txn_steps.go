@@ -101,6 +101,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if c.Session.Client != 0 {
 		m.sessions.record(c, &effect.Outcome{Applied: true}, index, m.state.Time)
 	}
+	if m.outcomeUnused { // the trial changes nothing but the budget
+		return effect.Outcome{Applied: true}, nil
+	}
 	return m.evaluator.Prepare(c)
 }
 

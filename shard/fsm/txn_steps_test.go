@@ -424,3 +424,21 @@ func TestStepsDoNotDependOnBatchesOrRestarts(t *testing.T) {
 		}
 	})
 }
+
+// R38. A follower may omit the trial of a part only if no later command depends on its work.
+func TestTheTrialOfAPartUsesTheBudgetOfItsEntryOnFollowersToo(t *testing.T) {
+	grow := command.Command{Kind: command.SetRange, Key: []byte("k"), Value: []byte("v"), Number: command.MaxValue - 1}
+	h := stepHarness(t)
+	h.entry = []*Proposal{
+		{Command: prepareOf(1, slices.Repeat([]command.Command{grow}, command.MaxOutput/command.MaxValue)...)},
+		{Command: command.Command{Kind: command.Append, Key: []byte("refused"), Value: []byte("v")}},
+	}
+	h.endEntry()
+	h.entry = []*Proposal{{Command: prepareOf(2, incrementOf("untried"))}}
+	h.endEntry()
+	h.run.Bound = nil
+	h.endRun()
+	h.expect(0, finishOf(2, true))
+	h.expectValue("refused", "")
+	h.expectValue("untried", "1")
+}
