@@ -123,7 +123,7 @@ func Open(c Config) (*Store, error) {
 	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}
 	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
 	s.metrics.txns = newTxnMetrics(s)
-	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse]()}
+	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse](), noneComing: newSignal()}
 	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
 	s.runs.Store(1)

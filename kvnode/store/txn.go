@@ -101,6 +101,7 @@ func (w *worker) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 		}
 		h.txns.preparing.Add(1)
 	}
+	w.store.txnSyncer.expect()
 	r.proposal.Done = stepDone
 	return nil
 }
@@ -140,6 +141,7 @@ func (w *worker) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorD
 func stepDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	s, h := r.store, r.replica
+	defer s.txnSyncer.arrived()
 	if p.Command.Kind == command.TxnPrepare {
 		s.prepareEnded(h)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
@@ -20,14 +21,23 @@ import (
 //
 // One sync covers all responses that were queued before it began, because each is queued after its
 // batch is committed. Appliers and other requests do not wait for it.
+//
+// Before a sync it waits briefly for the steps that are in a log already. That saves syncs, and the
+// next steps of all those transactions then share messages and entries. A lone step never waits.
 type txnSyncer struct {
 	store *Store
 	steps mailbox[heldResponse] // bounded by the store's unanswered requests
+	// coming counts the steps that are admitted and neither applied nor failed.
+	coming     atomic.Int64
+	noneComing signal
 	// off is the setting txn.sync. A store that has not heard it syncs.
 	off atomic.Bool
 
 	spare []heldResponse // owned by the loop
 }
+
+// maxGather bounds that wait. It is about two syncs of a fast disk.
+const maxGather = 2 * time.Millisecond
 
 // heldResponse is a response that waits for a sync.
 type heldResponse struct {
@@ -37,6 +47,16 @@ type heldResponse struct {
 
 // SetTxnSync says whether the steps of transactions over shards are synced before their responses.
 func (s *Store) SetTxnSync(on bool) { s.txnSyncer.off.Store(!on) }
+
+// expect announces a step that is about to be proposed.
+func (t *txnSyncer) expect() { t.coming.Add(1) }
+
+// arrived follows the end of an expected step, once its response is sent or queued.
+func (t *txnSyncer) arrived() {
+	if t.coming.Add(-1) == 0 {
+		t.noneComing.notify()
+	}
+}
 
 // respond sends the response to an applied step, once that is durable.
 func (t *txnSyncer) respond(r *Request, response *kvpb.Response) {
@@ -49,8 +69,24 @@ func (t *txnSyncer) respond(r *Request, response *kvpb.Response) {
 }
 
 func (t *txnSyncer) run(ctx context.Context) {
+	limit := time.NewTimer(maxGather)
+	defer limit.Stop()
 	for t.steps.signal.wait(ctx) {
+		limit.Reset(maxGather)
+		t.gather(limit.C)
+		limit.Stop()
 		t.runOnce()
+	}
+}
+
+// gather waits until no further step is coming, or for the limit.
+func (t *txnSyncer) gather(limit <-chan time.Time) {
+	for t.coming.Load() > 0 {
+		select {
+		case <-t.noneComing:
+		case <-limit:
+			return
+		}
 	}
 }
 

@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -40,6 +42,28 @@ func TestAStepAndItsRepeatAreAnsweredOnlyAfterASync(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestASyncWaitsOnlyForStepsThatAreComingAndNotBeyondItsLimit(t *testing.T) {
+	x := newTxnRig(t)
+	x.prepare(1, "k")
+	x.send(prepareCall(x.attempt(2), puts("k"))) // it meets the lock
+	if n := x.txnSyncer.coming.Load(); n != 0 {
+		t.Errorf("%d steps are coming after all were answered", n)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		for arrival, want := range map[time.Duration]time.Duration{maxGather / 2: maxGather / 2, time.Hour: maxGather} {
+			syncer, began := &txnSyncer{noneComing: newSignal()}, time.Now()
+			syncer.gather(time.After(maxGather))
+			syncer.expect()
+			step := time.AfterFunc(arrival, syncer.arrived)
+			syncer.gather(time.After(maxGather))
+			step.Stop()
+			if waited := time.Since(began); waited != want {
+				t.Errorf("it waited %v for a step that took %v", waited, arrival)
+			}
+		}
+	})
 }
 
 func TestOtherRequestsAndTheReleaseOfLocksDoNotWaitForTheSync(t *testing.T) {
