@@ -21,8 +21,8 @@
 //     that names a removed family, so no commit may be between its check and its
 //     write when a family goes.
 //   - the read cache (hot.go) is shared and needs no lock.
-//   - gcLoop recycles dropped families, from Open to Close. Three more loops count
-//     keys, compact tombstones and watch for write stalls (upkeep.go).
+//   - gcLoop recycles dropped families, from Open to Close. Four more loops count
+//     keys, compact tombstones, destroy kept iterators and watch for write stalls (upkeep.go).
 //   - after a failed write nothing is written any more, and the process should
 //     end.
 //
@@ -37,6 +37,7 @@
 //	syncing the write-ahead log                  kvnode/store/store.go (syncLoop), kvnode/durability.go
 //	the default interval of that sync            pd/cmd/miruvor-pd/flags.go, pd/config.go
 //	the read cache; the count of keys            hot.go; keycount.go, keycount_scan.go
+//	iterators that are kept for the next scan    iterator_kept.go
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
 //	detecting a write stall; ending an idle one  health.go; stall.go
 //	damaged tables; writes lost in a power cut   damage.go; gaps.go, mark.go

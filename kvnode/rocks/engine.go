@@ -54,6 +54,10 @@ type Engine struct {
 
 	snapshots atomic.Int64 // not yet released
 
+	kept          atomic.Int64  // iterators, of all families
+	dataIterators atomic.Uint64 // counts their uses
+	cacheFull     atomic.Bool
+
 	unchecked atomic.Int64 // bytes written since boundMemtables last checked
 	switching sync.Mutex   // held by the writer that starts a flush
 	delayed   atomic.Bool  // RocksDB throttled writes at the last call of Stalled
@@ -114,6 +118,8 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 		e.boundMemtables(writes)
 		e.hot.beginWrite(writes.counted)
 		defer e.hot.endWrite(writes.counted)
+		writes.beginCommit()
+		defer writes.endCommit()
 		if err := e.write(writes.image, sync); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package rocks
 
 import (
+	"bytes"
 	"slices"
 	"sync/atomic"
 
@@ -20,6 +21,7 @@ type family struct {
 	dropped atomic.Bool  // its space was dropped; a batch may still hold the family
 
 	keys           keyCount
+	kept           keptIterators
 	tombstones     tombstones // of data keys
 	nodeTombstones tombstones
 }
@@ -52,6 +54,7 @@ func (f *family) unref() {
 	left := f.refs.Add(-1)
 	invariant.True(left >= 0, "rocks: view of space %d released more often than held", f.space)
 	if left == 0 {
+		f.destroyKept()
 		f.handle.Destroy()
 	}
 }
@@ -69,6 +72,9 @@ func (f *family) Get(key []byte) ([]byte, bool, error) {
 }
 
 func (f *family) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	if f.space != engine.Local && f.engine.config.isData(lower) && bytes.Compare(lower, upper) < 0 {
+		return f.iterateData(lower, upper), nil
+	}
 	return newIterator(f, lower, upper), nil
 }
 

@@ -16,9 +16,15 @@ type iterator struct {
 	read   *grocksdb.ReadOptions
 	walk   *grocksdb.Iterator
 	pinner runtime.Pinner // of the bounds, which RocksDB reads until the end
+	lower  []byte
 	upper  []byte
 	empty  bool // no key is within the bounds; RocksDB does not take such bounds
 	valid  bool
+
+	// See keptIterators.
+	keepable  bool
+	commits   uint64 // of the family, before the iterator was opened
+	readBytes int    // of values, since it was last opened
 }
 
 var _ engine.Iterator = (*iterator)(nil)
@@ -61,12 +67,32 @@ func (it *iterator) bound(lower, upper []byte) {
 		return
 	}
 	if len(lower) > 0 {
-		it.read.SetIterateLowerBound(it.pin(lower))
+		it.lower = it.pin(lower)
+		it.read.SetIterateLowerBound(it.lower)
 	}
 	if len(upper) > 0 {
 		it.upper = it.pin(upper)
 		it.read.SetIterateUpperBound(it.upper)
 	}
+}
+
+// reopen gives a kept iterator new bounds. RocksDB reads them at each seek.
+func (it *iterator) reopen(lower, upper []byte) {
+	it.readBytes = 0
+	if len(lower) > cap(it.lower) || len(upper) > cap(it.upper) {
+		it.pinner.Unpin()
+		it.bound(lower, upper)
+		return
+	}
+	// RocksDB has the addresses, and needs a call only for a new length.
+	if len(lower) != len(it.lower) {
+		it.read.SetIterateLowerBound(it.lower[:len(lower)])
+	}
+	if len(upper) != len(it.upper) {
+		it.read.SetIterateUpperBound(it.upper[:len(upper)])
+	}
+	it.lower = append(it.lower[:0], lower...)
+	it.upper = append(it.upper[:0], upper...)
 }
 
 func (it *iterator) pin(key []byte) []byte {
@@ -132,7 +158,9 @@ func (it *iterator) Key() []byte {
 
 func (it *iterator) Value() []byte {
 	it.mustBeValid()
-	return it.walk.Value().Data()
+	value := it.walk.Value().Data()
+	it.readBytes += len(value)
+	return value
 }
 
 func (it *iterator) mustBeValid() {
@@ -153,10 +181,18 @@ func (it *iterator) Close() {
 	if it.walk == nil {
 		return
 	}
+	f := it.family
+	it.keepable = it.keepable && (it.valid || it.walk.Err() == nil)
 	it.valid = false
-	it.walk.Close()
+	if !f.keep(it) {
+		it.destroy()
+	}
 	it.walk = nil
+	f.Release()
+}
+
+func (it *iterator) destroy() {
+	it.walk.Close()
 	it.read.Destroy()
 	it.pinner.Unpin()
-	it.family.Release()
 }

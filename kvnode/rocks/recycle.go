@@ -59,6 +59,7 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(f.number), []byte(droppedMark)); err != nil {
 		return e.fail("mark a space as dropped", err)
 	}
+	defer f.destroyKept() // once it is marked, so that it keeps no more
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.spaces, s)

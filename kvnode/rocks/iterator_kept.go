@@ -1,0 +1,126 @@
+package rocks
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// keptIterators are a family's closed iterators over data keys, for the next scans. A short scan
+// seeks once in every shard, and a new iterator costs more than that seek.
+//
+// An iterator shows the family as it was when it was opened. So it is used again only if no commit
+// to the family was in progress then, and none has begun since.
+//
+// A kept iterator holds memtables, table files and a block of each level. So all are destroyed every
+// keepFor, their number is bounded, and none is kept while the block cache is full. They do not count
+// as holders of the family.
+type keptIterators struct {
+	// commits counts as a counter of hot does.
+	commits atomic.Uint64
+
+	mu   sync.Mutex
+	idle []iterator // copies, so that a second Close by the former user has no effect
+}
+
+const (
+	keepFor = time.Second
+	// An iterator takes about 5 KiB beside its blocks.
+	maxKeptOfFamily = 8
+	maxKept         = 1024
+	// maxKeptReadBytes spares the iterators of long reads, whose buffers for reading ahead have grown.
+	maxKeptReadBytes = 32 << 10
+	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
+	checkCacheEvery = 32
+)
+
+// iterateData returns a kept iterator with new bounds, or a new one that Close may keep.
+func (f *family) iterateData(lower, upper []byte) *iterator {
+	f.engine.checkCache()
+	commits := f.kept.commits.Load()
+	for it := f.takeKept(); it != nil; it = f.takeKept() {
+		if it.commits == commits {
+			f.Retain()
+			it.reopen(lower, upper)
+			return it
+		}
+		it.destroy()
+	}
+	it := newIterator(f, lower, upper)
+	it.keepable, it.commits = commits&unfinished == 0, commits
+	return it
+}
+
+func (f *family) takeKept() *iterator {
+	k := &f.kept
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	last := len(k.idle) - 1
+	if last < 0 {
+		return nil
+	}
+	it := k.idle[last]
+	k.idle[last] = iterator{}
+	k.idle = k.idle[:last]
+	f.engine.kept.Add(-1)
+	return &it
+}
+
+// keep takes over an iterator that is being closed, if it can be used again and there is room.
+func (f *family) keep(it *iterator) bool {
+	e, k := f.engine, &f.kept
+	if !it.keepable || it.readBytes > maxKeptReadBytes || it.commits != k.commits.Load() || e.CacheFull() {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if f.dropped.Load() || len(k.idle) == maxKeptOfFamily || e.kept.Load() >= maxKept {
+		return false
+	}
+	k.idle = append(k.idle, *it)
+	e.kept.Add(1)
+	return true
+}
+
+// destroyKept destroys the iterators that are kept now.
+func (f *family) destroyKept() {
+	f.kept.mu.Lock()
+	idle := f.kept.idle
+	f.kept.idle = nil
+	f.kept.mu.Unlock()
+	f.engine.kept.Add(-int64(len(idle)))
+	for i := range idle {
+		idle[i].destroy()
+	}
+}
+
+// expireKept runs every keepFor.
+func (e *Engine) expireKept() {
+	if e.kept.Load() > 0 {
+		e.eachSpace((*family).destroyKept)
+	}
+}
+
+// beginCommit precedes a write to RocksDB. endCommit follows it, even after a failure.
+func (b *batch) beginCommit() {
+	for _, f := range b.families {
+		f.kept.commits.Add(begun + 1)
+	}
+}
+
+func (b *batch) endCommit() {
+	for _, f := range b.families {
+		f.kept.commits.Add(^uint64(0))
+	}
+}
+
+// CacheFull reports whether readers lately held over half of the block cache. The cache cannot evict
+// such blocks, and would outgrow its size.
+func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
+
+// checkCache updates CacheFull now and then, and at each call while it is true.
+func (e *Engine) checkCache() {
+	if e.dataIterators.Add(1)%checkCacheEvery == 0 || e.CacheFull() {
+		e.cacheFull.Store(e.options.cache.GetPinnedUsage() > e.config.BlockCacheBytes/2)
+	}
+}
