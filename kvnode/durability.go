@@ -49,6 +49,12 @@ func (n *Node) stalled() bool {
 	return stopped
 }
 
+// cacheFull reports that iterators hold too much of the engine's cache, if it has one.
+func (n *Node) cacheFull() bool {
+	e, ok := n.engine.(interface{ CacheFull() bool })
+	return ok && e.CacheFull()
+}
+
 // checkDataLoss returns an error if the engine detected a loss of synced data.
 func (n *Node) checkDataLoss() error {
 	if e, ok := n.engine.(interface{ LogGap() string }); ok && e.LogGap() != "" {

@@ -147,7 +147,7 @@ func (n *Node) openStore() error {
 		Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: n.logDir,
 		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
-		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, Suspect: n.checkDataLoss(),
+		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.checkDataLoss(),
 		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,

@@ -90,9 +90,10 @@ func (r *Replica) startRound() {
 // term, or its commit index may miss acknowledged writes. etcd-raft checks that too, except in
 // a group of one (P-17).
 func (r *Replica) wantRound() bool {
-	if !r.reads.wantRound(r.leaderTerm, r.lease.renew) {
-		return false
-	}
+	return r.reads.wantRound(r.leaderTerm, r.lease.renew) && r.hasCommittedInTerm()
+}
+
+func (r *Replica) hasCommittedInTerm() bool {
 	if r.committedInTerm != r.leaderTerm {
 		basic := r.node.BasicStatus()
 		if term, err := r.log.Term(basic.Commit); err == nil && term == r.leaderTerm && basic.Term == r.leaderTerm {

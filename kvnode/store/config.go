@@ -124,6 +124,8 @@ type Config struct {
 	CutWait, CutPause, PinLifetime time.Duration
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
+	// CacheFull says whether iterators hold too much of the engine's memory. Nil: they never do.
+	CacheFull func() bool
 	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
 	// (R39).
 	Suspect error
@@ -173,6 +175,9 @@ func (c Config) withDefaults() Config {
 	c.PinLifetime = cmp.Or(c.PinLifetime, 2*time.Minute)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
+	}
+	if c.CacheFull == nil {
+		c.CacheFull = func() bool { return false }
 	}
 	if c.Announce == nil {
 		c.Announce = func(*kvpb.Response) {}

@@ -33,6 +33,7 @@
 //	size limits; how long retries are known         shard/command/command.go; shard/fsm/sessions.go
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go
+//	a page of many shards; confirming them all      scan_parts.go, scan_merge.go; scan_terms.go
 //	the number of readers                           config.go, iowait.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/expiry.go (MaxReap)

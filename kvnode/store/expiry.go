@@ -100,8 +100,8 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 		w.readAtLeader(h, r)
 		return
 	}
-	now, at := w.store.config.Raft.Clock(), h.time.Load()
-	switch age := now - min(now, at); {
+	at := h.time.Load()
+	switch age := w.age(at); {
 	case age <= uint64(stale.MaxAgeMs) && !h.locks.Loaded():
 		w.applier.jobs.post(job{task: loadLocks{r}})
 	case age <= uint64(stale.MaxAgeMs):
@@ -113,6 +113,12 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 		r.refuse(refused(kvpb.Reason_REASON_TOO_STALE, h.shard,
 			"the state of store %v is %d ms old as far as it knows, and the read allows %d", w.store.config.Store, age, stale.MaxAgeMs))
 	}
+}
+
+// age is how old a state with a shard's time is, in ms.
+func (w *worker) age(at uint64) uint64 {
+	now := w.store.config.Raft.Clock()
+	return now - min(now, at)
 }
 
 // hasExpired reports whether the replica leads and has expired records to remove.

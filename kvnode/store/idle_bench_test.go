@@ -17,7 +17,7 @@ func BenchmarkIdle(b *testing.B) {
 }
 
 func benchmarkIdle(b *testing.B, groups, quiesceAfter int) {
-	before := heap()
+	before := heapBytes()
 	c := newClusterWith(b, 1, func(c *cluster) {
 		c.shards, c.fileBytes, c.budgetBytes = groups, 16<<20, 512<<20
 		c.config = func(config *Config) { config.TickEvery, config.QuiesceAfter = 50*time.Millisecond, quiesceAfter }
@@ -45,11 +45,11 @@ func benchmarkIdle(b *testing.B, groups, quiesceAfter int) {
 		time.Sleep(10 * time.Second) // that nothing happens is what is measured
 		b.ReportMetric(100*float64(processor(b)-used)/float64(time.Since(began)), "cpu-%")
 	}
-	b.ReportMetric(float64(heap()-before)/float64(3*groups), "heap-B/replica")
+	b.ReportMetric(float64(heapBytes()-before)/float64(3*groups), "heap-B/replica")
 	runtime.KeepAlive(c)
 }
 
-func heap() int64 {
+func heapBytes() int64 {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)

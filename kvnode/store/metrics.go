@@ -14,6 +14,8 @@ type metrics struct {
 	appliedBytes    prometheus.Counter
 	leasedReads     prometheus.Counter
 	lapsedReads     prometheus.Counter
+	mergedShards    prometheus.Counter
+	leftOutShards   prometheus.Counter
 
 	snapshotsSent     prometheus.Counter
 	snapshotsFailed   prometheus.Counter
@@ -90,6 +92,9 @@ func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics
 		leasedReads: counter("leased_reads_total", "Reads that were served under a lease."),
 		lapsedReads: counter("lapsed_reads_total", "Reads that fell back to ReadIndex because their lease expired."),
 
+		mergedShards:  counter("scan_merged_shards_total", "Shards that were read for merged pages of scans."),
+		leftOutShards: counter("scan_left_out_shards_total", "Shards that were left out of merged pages, so that a router had to ask them singly."),
+
 		snapshotsSent:     counter("snapshots_sent_total", "Snapshots sent and installed by followers."),
 		snapshotsFailed:   counter("snapshots_failed_total", "Snapshots that failed or were refused; most are retried."),
 		snapshotsReceived: counter("snapshots_received_total", "Snapshots installed on this store."),
@@ -123,4 +128,9 @@ func (m *metrics) read(leased, lapsed int) {
 		m.leasedReads.Add(float64(leased))
 		m.lapsedReads.Add(float64(lapsed))
 	}
+}
+
+func (m *metrics) mergedPage(shards, leftOut int) {
+	m.mergedShards.Add(float64(shards - leftOut))
+	m.leftOutShards.Add(float64(leftOut))
 }

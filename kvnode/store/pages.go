@@ -41,44 +41,78 @@ func readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kv
 		return nil, err
 	}
 	defer it.Close()
-	limit, bytes := bound(ask.Limit, maxPageRecords), bound(ask.MaxBytes, maxPageBytes)
-	first, next := it.First, it.Next
-	if ask.Reverse {
-		first, next = it.Last, it.Prev
-	}
-	page := &kvpb.ScanPageResponse{}
-	rows := 0
-	for ok := first(); ok; ok = next() {
-		if len(page.Records) == limit || bytes <= 0 || rows == maxPageRows {
-			page.More = true
+	b := newPageBuilder(ask)
+	for ok := seekStart(it, ask.Reverse); ok; ok = stepOn(it, ask.Reverse) {
+		if b.full() {
+			b.page.More = true
 			break
 		}
-		rows++
-		page.Last = append(page.Last[:0], keys.UserKey(it.Key())...)
-		record, err := keys.ParseRecord(it.Value())
-		switch {
-		case err != nil:
+		if err := b.add(it.Key(), it.Value(), at); err != nil {
 			return nil, err
-		case at.undecided(&record):
-			return nil, errUndecided
-		case record.Expired(at.shard):
-			continue
-		case record.Type != collection.String && !ask.KeysOnly && !ask.WithTypes:
-			return nil, kvpb.Error(write.ScanMetCollection(page.Last, record.Type))
 		}
-		found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
-		if !ask.KeysOnly && record.Type == collection.String {
-			found.Value = append([]byte(nil), record.Value...)
-		}
-		bytes -= len(found.Key) + len(found.Value) + 16
-		page.Records = append(page.Records, found)
 	}
-	if it.Err() != nil && rows > 0 {
+	if it.Err() != nil && b.rows > 0 {
 		// The next page reports the error, so a scan yields every record before a damaged block.
-		page.More = true
-		return page, nil
+		b.page.More = true
+		return b.page, nil
 	}
-	return page, it.Err()
+	return b.page, it.Err()
+}
+
+func seekStart(it engine.Iterator, reverse bool) bool {
+	if reverse {
+		return it.Last()
+	}
+	return it.First()
+}
+
+func stepOn(it engine.Iterator, reverse bool) bool {
+	if reverse {
+		return it.Prev()
+	}
+	return it.Next()
+}
+
+// pageBuilder fills a page with rows of the engine.
+type pageBuilder struct {
+	ask   *kvpb.ScanPageRequest
+	page  *kvpb.ScanPageResponse
+	limit int
+	room  int // in bytes
+	rows  int
+}
+
+func newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {
+	return pageBuilder{ask: ask, page: &kvpb.ScanPageResponse{}, limit: bound(ask.Limit, maxPageRecords), room: bound(ask.MaxBytes, maxPageBytes)}
+}
+
+func (b *pageBuilder) full() bool {
+	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
+}
+
+// add copies the record of a row into the page, unless it has expired.
+func (b *pageBuilder) add(key, value []byte, at readTime) error {
+	ask, page := b.ask, b.page
+	b.rows++
+	page.Last = append(page.Last[:0], keys.UserKey(key)...)
+	record, err := keys.ParseRecord(value)
+	switch {
+	case err != nil:
+		return err
+	case at.undecided(&record):
+		return errUndecided
+	case record.Expired(at.shard):
+		return nil
+	case record.Type != collection.String && !ask.KeysOnly && !ask.WithTypes:
+		return kvpb.Error(write.ScanMetCollection(page.Last, record.Type))
+	}
+	found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
+	if !ask.KeysOnly && record.Type == collection.String {
+		found.Value = append([]byte(nil), record.Value...)
+	}
+	b.room -= len(found.Key) + len(found.Value) + 16
+	page.Records = append(page.Records, found)
+	return nil
 }
 
 func bound(requested uint32, most int) int {

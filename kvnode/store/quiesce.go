@@ -41,6 +41,8 @@ type peerStore struct {
 	life   transport.Life
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
+	// checksTerms is set if its release answers term checks.
+	checksTerms bool
 }
 
 // liveness is a worker's view of the other stores and of its awake replicas.
@@ -241,6 +243,7 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	}
 	n.life = life
 	n.silent = 0
+	n.checksTerms = m.ChecksTerms
 	if m.Clock != 0 { // older versions send none
 		n.clock.add(int64(m.Clock)-int64(w.store.config.Raft.Elapsed()), w.ticks)
 	}
@@ -296,7 +299,7 @@ func (s *Store) sendHeartbeats() {
 	for _, store := range s.PeerStores() {
 		to := ident.NewPeerID(store, 1, 1)
 		s.config.Network.Send(store, []transport.Envelope{{
-			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(),
+			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(), ChecksTerms: true,
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
 		}})
 	}

@@ -80,6 +80,8 @@ func (p *readers) serve(batch []*Request) {
 			p.disk.measure(batch[0].readPinPage)
 		case batch[0].page != nil:
 			p.disk.measure(batch[0].readFeedPage)
+		case batch[0].merged != nil:
+			p.disk.measure(batch[0].serveMergedPage)
 		case batch[0].txnRead != nil:
 			p.disk.measure(batch[0].serveTxnRead)
 		case batch[0].readsCollection():

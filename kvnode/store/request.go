@@ -32,6 +32,7 @@ type Request struct {
 	found   *kvpb.Response
 	at      readTime // of a read
 	page    *pageState
+	merged  *mergedPage
 	txnRead *txnRead
 	wait    *lockWait // nil until it has met a lock
 	pin     *pin      // that a page is read from, instead of read.View
@@ -58,6 +59,10 @@ func (r *Request) refuse(d *kvpb.ErrorDetail) { r.respond(kvpb.ErrorResponse(d))
 
 // releaseView releases what the worker has retained for a reader.
 func (r *Request) releaseView() {
+	if r.merged != nil {
+		r.merged.releaseViews()
+		return
+	}
 	if r.pin != nil {
 		r.pin.snapshot.Release()
 		return

@@ -204,7 +204,7 @@ func (s *Store) Deliver(messages []transport.Envelope) {
 	}
 	lanes := make([][]transport.Envelope, len(s.workers))
 	for i := range messages {
-		if messages[i].Nonce != 0 { // a store heartbeat goes to all workers
+		if messages[i].Nonce != 0 || isTermQuestion(&messages[i]) { // these go to all workers
 			for w := range lanes {
 				lanes[w] = append(lanes[w], messages[i])
 			}
@@ -322,6 +322,7 @@ func (w *worker) close() {
 	}
 	w.abandonPages()
 	w.abandonWaits()
+	w.abandonTermChecks()
 	w.closeCuts()
 	w.submitReads() // release refuses them
 	w.logs.close()

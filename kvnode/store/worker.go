@@ -31,15 +31,16 @@ type worker struct {
 	sends      map[ident.StoreID]*outgoing
 	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
-	confirmed []*Request
-	logs      logs
-	ticks     uint64
-	liveness  liveness
-	feed      workerFeed
-	cuts      workerCuts
-	waits     workerWaits
-	applier   *applier
-	logSyncer *logSyncer
+	confirmed  []*Request
+	logs       logs
+	ticks      uint64
+	liveness   liveness
+	feed       workerFeed
+	cuts       workerCuts
+	waits      workerWaits
+	termChecks termChecks
+	applier    *applier
+	logSyncer  *logSyncer
 	// departing says that the store is about to stop.
 	departing bool
 
@@ -103,6 +104,7 @@ func (w *worker) runOnce() {
 	}
 	w.flushMessages()
 	w.submitReads()
+	w.checkTerms()
 	w.maintainLogs()
 	w.startLogSync()
 	w.countLeaderships()
@@ -143,6 +145,10 @@ func (w *worker) step(messages []transport.Envelope) {
 		m := &messages[i]
 		if m.Nonce != 0 {
 			w.handleHeartbeat(m)
+			continue
+		}
+		if m.TermCheck != nil {
+			w.handleTermCheck(m)
 			continue
 		}
 		h := w.replicas[m.Shard]

@@ -26,6 +26,9 @@ func (w *worker) handleRequests(requests []*Request) {
 			w.beginWaitForKey(h, r, now)
 			continue
 		}
+		if w.beginMergedPage(h, r) {
+			continue
+		}
 		r.replica = h
 		h.inFlight.Add(r.bytes)
 		h.served.count(r.isRead())

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
 // inbound is a received frame. It decodes itself for vtcodec and reuses its slice.
@@ -66,6 +67,11 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Want = v.number != 0
 		case envelopeClock:
 			e.Clock = v.number
+		case envelopeTermCheck:
+			e.TermCheck = &peerpb.TermCheck{}
+			return readTermCheck(v.bytes, e.TermCheck)
+		case envelopeChecksTerms:
+			e.ChecksTerms = v.number != 0
 		}
 		return nil
 	})
@@ -74,6 +80,16 @@ func readEnvelope(from []byte, e *Envelope) error {
 	}
 	if err := readMessage(message, &e.Message); err != nil {
 		return fmt.Errorf("shard %d, %v to %v: %w", e.Shard, e.From, e.To, err)
+	}
+	return nil
+}
+
+func readTermCheck(from []byte, c *peerpb.TermCheck) error {
+	if err := c.UnmarshalVT(from); err != nil {
+		return err
+	}
+	if n := len(c.Shards); len(c.Generations) != n || len(c.Replicas) != n || len(c.Terms) != n {
+		return errors.New("the lists of a term check differ in length")
 	}
 	return nil
 }

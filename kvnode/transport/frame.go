@@ -14,17 +14,19 @@ const (
 	frameHello     = 1<<3 | uint64(protowire.BytesType)
 	frameEnvelopes = 2<<3 | uint64(protowire.BytesType)
 
-	envelopeShard      = 1<<3 | uint64(protowire.VarintType)
-	envelopeGeneration = 2<<3 | uint64(protowire.VarintType)
-	envelopeFrom       = 3<<3 | uint64(protowire.VarintType)
-	envelopeTo         = 4<<3 | uint64(protowire.VarintType)
-	envelopeMessage    = 5<<3 | uint64(protowire.BytesType)
-	envelopeJoin       = 6<<3 | uint64(protowire.VarintType)
-	envelopeQuiesce    = 7<<3 | uint64(protowire.VarintType)
-	envelopeDead       = 8<<3 | uint64(protowire.VarintType)
-	envelopeNonce      = 9<<3 | uint64(protowire.VarintType)
-	envelopeWant       = 10<<3 | uint64(protowire.VarintType)
-	envelopeClock      = 11<<3 | uint64(protowire.VarintType)
+	envelopeShard       = 1<<3 | uint64(protowire.VarintType)
+	envelopeGeneration  = 2<<3 | uint64(protowire.VarintType)
+	envelopeFrom        = 3<<3 | uint64(protowire.VarintType)
+	envelopeTo          = 4<<3 | uint64(protowire.VarintType)
+	envelopeMessage     = 5<<3 | uint64(protowire.BytesType)
+	envelopeJoin        = 6<<3 | uint64(protowire.VarintType)
+	envelopeQuiesce     = 7<<3 | uint64(protowire.VarintType)
+	envelopeDead        = 8<<3 | uint64(protowire.VarintType)
+	envelopeNonce       = 9<<3 | uint64(protowire.VarintType)
+	envelopeWant        = 10<<3 | uint64(protowire.VarintType)
+	envelopeClock       = 11<<3 | uint64(protowire.VarintType)
+	envelopeTermCheck   = 12<<3 | uint64(protowire.BytesType)
+	envelopeChecksTerms = 13<<3 | uint64(protowire.VarintType)
 )
 
 // frameOverhead is more than a frame adds to the size of its only envelope.
@@ -32,7 +34,7 @@ const frameOverhead = 16
 
 // sendable tells which envelopes cross the wire.
 func sendable(e *Envelope) bool {
-	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || sendableType(e.Message.Type)
+	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || sendableType(e.Message.Type)
 }
 
 // sendableType tells which messages cross the wire. The rest is local to a store or
@@ -79,7 +81,19 @@ func (f *outbound) MarshalToSizedBufferVT(to []byte) (int, error) {
 
 // putEnvelope writes e so that it ends at end, and returns where it starts.
 func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
-	at := putNumber(to, end, envelopeClock, e.Clock)
+	at := end
+	if e.ChecksTerms {
+		at = putNumber(to, at, envelopeChecksTerms, 1)
+	}
+	if e.TermCheck != nil {
+		n, err := e.TermCheck.MarshalToSizedBufferVT(to[:at])
+		if err != nil {
+			return 0, err
+		}
+		at = protohelpers.EncodeVarint(to, at-n, uint64(n))
+		at = putTag(to, at, envelopeTermCheck)
+	}
+	at = putNumber(to, at, envelopeClock, e.Clock)
 	if e.Want {
 		at = putNumber(to, at, envelopeWant, 1)
 	}
@@ -126,7 +140,7 @@ func sizeOf(e *Envelope) int {
 	inner := sizeNumber(uint64(e.Shard)) + sizeNumber(uint64(e.Generation)) +
 		sizeNumber(uint64(e.From)) + sizeNumber(uint64(e.To)) +
 		1 + sizeVarint(uint64(message)) + message
-	for _, set := range [...]bool{e.Join, e.Want} {
+	for _, set := range [...]bool{e.Join, e.Want, e.ChecksTerms} {
 		if set {
 			inner += sizeNumber(1)
 		}
@@ -136,6 +150,10 @@ func sizeOf(e *Envelope) int {
 	}
 	for _, store := range e.Dead {
 		inner += sizeNumber(uint64(store))
+	}
+	if e.TermCheck != nil {
+		check := e.TermCheck.SizeVT()
+		inner += 1 + sizeVarint(uint64(check)) + check
 	}
 	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock)
 	return 1 + sizeVarint(uint64(inner)) + inner

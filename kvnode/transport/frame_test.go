@@ -35,7 +35,8 @@ func TestFramesMatchTheProtoEncoding(t *testing.T) {
 			}
 			if e.GetShard() != uint64(sent[i].Shard) || e.GetGeneration() != sent[i].Generation ||
 				e.GetFrom() != uint64(sent[i].From) || e.GetTo() != uint64(sent[i].To) || !bytes.Equal(e.GetMessage(), message) ||
-				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce || len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock {
+				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce || len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock ||
+				e.GetChecksTerms() != sent[i].ChecksTerms || !proto.Equal(e.GetTermCheck(), sent[i].TermCheck) {
 				t.Fatalf("envelope %d %v became %v", i, sent[i], e)
 			}
 		}
@@ -138,7 +139,11 @@ func anyEnvelope() *rapid.Generator[Envelope] {
 			},
 		}
 		e.Join, e.Quiesce, e.Nonce = rapid.Bool().Draw(t, "join"), rapid.Bool().Draw(t, "sleep"), number.Draw(t, "nonce")
-		e.Clock = number.Draw(t, "clock")
+		e.Clock, e.ChecksTerms = number.Draw(t, "clock"), rapid.Bool().Draw(t, "checks terms")
+		if n := rapid.IntRange(0, 3).Draw(t, "checked shards"); n > 0 {
+			list := rapid.SliceOfN(number, n, n).Draw(t, "list")
+			e.TermCheck = &peerpb.TermCheck{Round: 1, Shards: list, Generations: make([]uint32, n), Replicas: list, Terms: list, Denied: list}
+		}
 		for range rapid.IntRange(0, 2).Draw(t, "dead") {
 			e.Dead = append(e.Dead, ident.StoreID(1+number.Draw(t, "dead store")/2))
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // Envelope is an addressed Raft message, a request to join or for a snapshot, a quiesce
-// notice, or a store heartbeat.
+// notice, a store heartbeat, or a term check.
 type Envelope struct {
 	Shard      ident.ShardID
 	Generation uint32
@@ -36,6 +36,11 @@ type Envelope struct {
 	Clock uint64
 	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
+	// ChecksTerms says that a heartbeat's sender answers term checks.
+	ChecksTerms bool
+	// TermCheck is a question about many replicas or its answer, instead of a message. It must not
+	// change after Send.
+	TermCheck *peerpb.TermCheck
 }
 
 // Host is the store around the transport. Its methods are called from many

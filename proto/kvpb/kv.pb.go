@@ -6053,7 +6053,9 @@ type ScanPageRequest struct {
 	WithTypes bool   `protobuf:"varint,8,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	// This is a shard's first page of a scan over all shards. Each further shard would add such a
 	// page, so the placement driver splits no shard while they are frequent.
-	FirstOfAll    bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
+	FirstOfAll bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
+	// Further shards whose records the store may merge into the page. It may also ignore them.
+	Others        *Targets `protobuf:"bytes,81,opt,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6151,20 +6153,93 @@ func (x *ScanPageRequest) GetFirstOfAll() bool {
 	return false
 }
 
+func (x *ScanPageRequest) GetOthers() *Targets {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+// Targets lists shards with their epochs, in ascending order of IDs. The lists have one length.
+type Targets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shards        []uint64               `protobuf:"varint,1,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	Generations   []uint32               `protobuf:"varint,2,rep,packed,name=generations,proto3" json:"generations,omitempty"`
+	Versions      []uint64               `protobuf:"varint,3,rep,packed,name=versions,proto3" json:"versions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Targets) Reset() {
+	*x = Targets{}
+	mi := &file_kvpb_kv_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Targets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Targets) ProtoMessage() {}
+
+func (x *Targets) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Targets.ProtoReflect.Descriptor instead.
+func (*Targets) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *Targets) GetShards() []uint64 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *Targets) GetGenerations() []uint32 {
+	if x != nil {
+		return x.Generations
+	}
+	return nil
+}
+
+func (x *Targets) GetVersions() []uint64 {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
 type ScanPageResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Whether the shard may hold further records in the range.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	// If the page holds no record, the scan resumes after this key.
-	Last          []byte `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	Last []byte `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The page is that of the target and the others together, except for those in left_out. Without
+	// this it is that of the target alone.
+	Merged bool `protobuf:"varint,4,opt,name=merged,proto3" json:"merged,omitempty"`
+	// The shards that must be asked singly. The target may be one of them.
+	LeftOut       []uint64 `protobuf:"varint,5,rep,packed,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6176,7 +6251,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6189,7 +6264,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -6213,6 +6288,20 @@ func (x *ScanPageResponse) GetLast() []byte {
 	return nil
 }
 
+func (x *ScanPageResponse) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
+}
+
+func (x *ScanPageResponse) GetLeftOut() []uint64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
 // DeletePageRequest removes the first keys of a range from one shard.
 type DeletePageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6226,7 +6315,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6327,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6340,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -6286,7 +6375,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6387,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6400,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -6349,7 +6438,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6361,7 +6450,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,7 +6463,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -6443,7 +6532,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6455,7 +6544,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6468,7 +6557,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -6508,7 +6597,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6520,7 +6609,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6533,7 +6622,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -6560,7 +6649,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6572,7 +6661,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6585,7 +6674,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -6625,7 +6714,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6726,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6739,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -6672,7 +6761,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6684,7 +6773,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6697,7 +6786,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -6747,7 +6836,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6759,7 +6848,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6772,7 +6861,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -6857,7 +6946,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6869,7 +6958,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6882,7 +6971,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -6918,7 +7007,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6930,7 +7019,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6943,7 +7032,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -6994,7 +7083,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +7095,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +7108,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -7051,7 +7140,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7063,7 +7152,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7076,7 +7165,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 type CreateCutResponse struct {
@@ -7093,7 +7182,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7105,7 +7194,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7118,7 +7207,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -7154,7 +7243,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7166,7 +7255,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7179,7 +7268,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -7205,7 +7294,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7306,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7319,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -7248,7 +7337,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7260,7 +7349,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7273,7 +7362,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 // CutToken is the content of a cut's token, which is opaque to clients.
@@ -7289,7 +7378,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7301,7 +7390,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7314,7 +7403,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -7352,7 +7441,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7453,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7466,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -7419,7 +7508,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7431,7 +7520,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7444,7 +7533,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -7475,7 +7564,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7487,7 +7576,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7500,7 +7589,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -7537,7 +7626,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7549,7 +7638,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7562,7 +7651,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -7600,7 +7689,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7612,7 +7701,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7625,7 +7714,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -7668,7 +7757,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7680,7 +7769,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7693,7 +7782,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -7735,7 +7824,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7747,7 +7836,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7760,7 +7849,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -7826,7 +7915,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7838,7 +7927,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7851,7 +7940,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Request) GetId() uint64 {
@@ -8350,7 +8439,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8362,7 +8451,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8375,7 +8464,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Response) GetId() uint64 {
@@ -8832,7 +8921,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8844,7 +8933,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8857,7 +8946,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -8876,7 +8965,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +8977,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +8990,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -8925,7 +9014,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8937,7 +9026,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8950,7 +9039,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -9012,7 +9101,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9024,7 +9113,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9037,7 +9126,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -9151,7 +9240,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9252,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9265,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -9611,7 +9700,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\x90\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xc0\x02\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -9623,11 +9712,18 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"with_types\x18\b \x01(\bR\twithTypes\x12 \n" +
 	"\ffirst_of_all\x18P \x01(\bR\n" +
-	"firstOfAll\"k\n" +
+	"firstOfAll\x12.\n" +
+	"\x06others\x18Q \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\"_\n" +
+	"\aTargets\x12\x16\n" +
+	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
+	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +
+	"\bversions\x18\x03 \x03(\x04R\bversions\"\x9e\x01\n" +
 	"\x10ScanPageResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\fR\x04last\"Q\n" +
+	"\x04last\x18\x03 \x01(\fR\x04last\x12\x16\n" +
+	"\x06merged\x18\x04 \x01(\bR\x06merged\x12\x19\n" +
+	"\bleft_out\x18\x05 \x03(\x04R\aleftOut\"Q\n" +
 	"\x11DeletePageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -9972,7 +10068,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -10054,42 +10150,43 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*DeleteRangeRequest)(nil),     // 77: miruvor.kv.v1.DeleteRangeRequest
 	(*DeleteRangeResponse)(nil),    // 78: miruvor.kv.v1.DeleteRangeResponse
 	(*ScanPageRequest)(nil),        // 79: miruvor.kv.v1.ScanPageRequest
-	(*ScanPageResponse)(nil),       // 80: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 81: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 82: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 83: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 84: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 85: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 86: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 87: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 88: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 89: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 90: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 91: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 92: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 93: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 94: miruvor.kv.v1.CreateCutResponse
-	(*ScanCutRequest)(nil),         // 95: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 96: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 97: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 98: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 99: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 100: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 101: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 102: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 103: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 104: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 105: miruvor.kv.v1.Target
-	(*Request)(nil),                // 106: miruvor.kv.v1.Request
-	(*Response)(nil),               // 107: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 108: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 109: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 110: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 111: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 112: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 113: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 114: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 115: miruvor.meta.v1.Peer
+	(*Targets)(nil),                // 80: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),       // 81: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 82: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 83: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 84: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 85: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 86: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 87: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 88: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 89: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 90: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 91: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 92: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 93: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 94: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 95: miruvor.kv.v1.CreateCutResponse
+	(*ScanCutRequest)(nil),         // 96: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 97: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 98: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 99: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 100: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 101: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 102: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 103: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 104: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 105: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 106: miruvor.kv.v1.Target
+	(*Request)(nil),                // 107: miruvor.kv.v1.Request
+	(*Response)(nil),               // 108: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 109: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 110: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 111: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 112: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 113: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 114: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 115: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 116: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -10115,7 +10212,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	9,   // 20: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	29,  // 21: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	12,  // 22: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	111, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	112, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	7,   // 24: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	8,   // 25: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	10,  // 26: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -10127,7 +10224,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	23,  // 32: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	25,  // 33: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	30,  // 34: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	111, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	112, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 36: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	16,  // 37: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -10144,7 +10241,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	36,  // 49: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	37,  // 50: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	37,  // 51: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	111, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	112, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	12,  // 53: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	33,  // 54: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	39,  // 55: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -10163,7 +10260,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	49,  // 68: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	49,  // 69: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	43,  // 70: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	104, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	105, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	53,  // 72: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	58,  // 73: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	46,  // 74: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -10184,145 +10281,146 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	72,  // 89: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	9,   // 90: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	10,  // 91: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	104, // 92: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	105, // 92: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	9,   // 93: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	10,  // 94: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	89,  // 95: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	86,  // 96: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	83,  // 97: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	88,  // 98: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	84,  // 99: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	111, // 100: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 101: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 102: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 103: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	90,  // 104: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	113, // 105: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	90,  // 106: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	75,  // 107: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	99,  // 108: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	113, // 109: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	4,   // 110: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	79,  // 111: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	11,  // 112: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	114, // 113: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	105, // 114: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	11,  // 115: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	13,  // 116: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 117: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 118: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	79,  // 119: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	19,  // 120: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 121: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 122: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 123: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	34,  // 124: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	81,  // 125: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	30,  // 126: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	38,  // 127: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	91,  // 128: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	41,  // 129: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	47,  // 130: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	50,  // 131: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	54,  // 132: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	51,  // 133: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	56,  // 134: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	59,  // 135: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	61,  // 136: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	70,  // 137: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	73,  // 138: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	100, // 139: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	102, // 140: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	103, // 141: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	104, // 142: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	111, // 143: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 144: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	14,  // 145: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 146: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 147: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	80,  // 148: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	20,  // 149: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 150: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 151: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 152: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	35,  // 153: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	82,  // 154: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	31,  // 155: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	40,  // 156: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	92,  // 157: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	42,  // 158: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	48,  // 159: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	52,  // 160: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	55,  // 161: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	52,  // 162: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 163: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	60,  // 164: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	62,  // 165: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	71,  // 166: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	74,  // 167: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	101, // 168: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	80,  // 169: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	12,  // 170: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	106, // 171: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	107, // 172: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	5,   // 173: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	6,   // 174: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	110, // 175: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	114, // 176: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	112, // 177: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	58,  // 178: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	113, // 179: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	114, // 180: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	115, // 181: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	11,  // 182: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	13,  // 183: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	15,  // 184: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	17,  // 185: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	19,  // 186: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 187: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	23,  // 188: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	25,  // 189: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	27,  // 190: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	34,  // 191: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	38,  // 192: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	75,  // 193: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	77,  // 194: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	83,  // 195: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	85,  // 196: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	93,  // 197: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	95,  // 198: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	96,  // 199: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	66,  // 200: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	68,  // 201: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	108, // 202: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	108, // 203: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	12,  // 204: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	14,  // 205: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	16,  // 206: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	18,  // 207: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	20,  // 208: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 209: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	24,  // 210: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	26,  // 211: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	28,  // 212: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	35,  // 213: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	40,  // 214: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	76,  // 215: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	78,  // 216: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	84,  // 217: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	87,  // 218: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	94,  // 219: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	76,  // 220: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	97,  // 221: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	67,  // 222: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	69,  // 223: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	109, // 224: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	109, // 225: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	204, // [204:226] is the sub-list for method output_type
-	182, // [182:204] is the sub-list for method input_type
-	182, // [182:182] is the sub-list for extension type_name
-	182, // [182:182] is the sub-list for extension extendee
-	0,   // [0:182] is the sub-list for field type_name
+	80,  // 94: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	10,  // 95: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	90,  // 96: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	87,  // 97: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	84,  // 98: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	89,  // 99: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	85,  // 100: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	112, // 101: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 102: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 103: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 104: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	91,  // 105: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	114, // 106: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	91,  // 107: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	75,  // 108: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	100, // 109: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	114, // 110: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	4,   // 111: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	79,  // 112: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	11,  // 113: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	115, // 114: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	106, // 115: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	11,  // 116: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	13,  // 117: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 118: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 119: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	79,  // 120: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	19,  // 121: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 122: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 123: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 124: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	34,  // 125: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	82,  // 126: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	30,  // 127: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	38,  // 128: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	92,  // 129: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	41,  // 130: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	47,  // 131: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	50,  // 132: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	54,  // 133: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	51,  // 134: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	56,  // 135: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	59,  // 136: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	61,  // 137: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	70,  // 138: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	73,  // 139: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	101, // 140: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	103, // 141: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	104, // 142: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	105, // 143: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	112, // 144: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 145: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	14,  // 146: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 147: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 148: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	81,  // 149: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	20,  // 150: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 151: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 152: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 153: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	35,  // 154: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	83,  // 155: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	31,  // 156: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	40,  // 157: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	93,  // 158: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	42,  // 159: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	48,  // 160: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	52,  // 161: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	55,  // 162: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	52,  // 163: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 164: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	60,  // 165: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	62,  // 166: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	71,  // 167: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	74,  // 168: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	102, // 169: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	81,  // 170: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	12,  // 171: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	107, // 172: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	108, // 173: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	5,   // 174: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	6,   // 175: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	111, // 176: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	115, // 177: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	113, // 178: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	58,  // 179: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	114, // 180: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	115, // 181: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	116, // 182: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	11,  // 183: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	13,  // 184: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	15,  // 185: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	17,  // 186: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	19,  // 187: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 188: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	23,  // 189: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	25,  // 190: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	27,  // 191: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	34,  // 192: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	38,  // 193: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	75,  // 194: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	77,  // 195: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	84,  // 196: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	86,  // 197: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	94,  // 198: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	96,  // 199: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	97,  // 200: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	66,  // 201: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	68,  // 202: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	109, // 203: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	109, // 204: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	12,  // 205: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	14,  // 206: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	16,  // 207: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	18,  // 208: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	20,  // 209: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 210: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	24,  // 211: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	26,  // 212: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	28,  // 213: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	35,  // 214: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	40,  // 215: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	76,  // 216: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	78,  // 217: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	85,  // 218: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	88,  // 219: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	95,  // 220: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	76,  // 221: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	98,  // 222: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	67,  // 223: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	69,  // 224: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	110, // 225: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	110, // 226: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	205, // [205:227] is the sub-list for method output_type
+	183, // [183:205] is the sub-list for method input_type
+	183, // [183:183] is the sub-list for extension type_name
+	183, // [183:183] is the sub-list for extension extendee
+	0,   // [0:183] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -10376,7 +10474,7 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[99].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[100].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -10405,7 +10503,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[100].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[101].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -10441,7 +10539,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   106,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

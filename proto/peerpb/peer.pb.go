@@ -326,7 +326,12 @@ type Envelope struct {
 	// initial snapshot. `to` is any replica of the receiving store.
 	Want bool `protobuf:"varint,10,opt,name=want,proto3" json:"want,omitempty"`
 	// With nonce: the sender's wall clock, in ms since 1970.
-	Clock         uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
+	Clock uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
+	// Instead of a message: a question about many replicas, or its answer. Of `from` and `to` only
+	// the stores count. `shard` is one of those in the question.
+	TermCheck *TermCheck `protobuf:"bytes,12,opt,name=term_check,json=termCheck,proto3" json:"term_check,omitempty"`
+	// With nonce: the sender answers term checks.
+	ChecksTerms   bool `protobuf:"varint,13,opt,name=checks_terms,json=checksTerms,proto3" json:"checks_terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -438,6 +443,117 @@ func (x *Envelope) GetClock() uint64 {
 	return 0
 }
 
+func (x *Envelope) GetTermCheck() *TermCheck {
+	if x != nil {
+		return x.TermCheck
+	}
+	return nil
+}
+
+func (x *Envelope) GetChecksTerms() bool {
+	if x != nil {
+		return x.ChecksTerms
+	}
+	return false
+}
+
+// TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
+// the receiver. Each of its workers answers for its own shards.
+type TermCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The asker never uses it again for one of the shards. The answer repeats it.
+	Round uint64 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
+	// The question, as lists of one length: is the replica still in the term?
+	Shards      []uint64 `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	Generations []uint32 `protobuf:"varint,3,rep,packed,name=generations,proto3" json:"generations,omitempty"`
+	Replicas    []uint64 `protobuf:"fixed64,4,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	Terms       []uint64 `protobuf:"fixed64,5,rep,packed,name=terms,proto3" json:"terms,omitempty"`
+	// The answer, as shards.
+	Confirmed     []uint64 `protobuf:"varint,6,rep,packed,name=confirmed,proto3" json:"confirmed,omitempty"`
+	Denied        []uint64 `protobuf:"varint,7,rep,packed,name=denied,proto3" json:"denied,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermCheck) Reset() {
+	*x = TermCheck{}
+	mi := &file_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermCheck) ProtoMessage() {}
+
+func (x *TermCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermCheck.ProtoReflect.Descriptor instead.
+func (*TermCheck) Descriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TermCheck) GetRound() uint64 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *TermCheck) GetShards() []uint64 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *TermCheck) GetGenerations() []uint32 {
+	if x != nil {
+		return x.Generations
+	}
+	return nil
+}
+
+func (x *TermCheck) GetReplicas() []uint64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *TermCheck) GetTerms() []uint64 {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *TermCheck) GetConfirmed() []uint64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return nil
+}
+
+func (x *TermCheck) GetDenied() []uint64 {
+	if x != nil {
+		return x.Denied
+	}
+	return nil
+}
+
 type Frame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -448,7 +564,7 @@ type Frame struct {
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_peerpb_peer_proto_msgTypes[4]
+	mi := &file_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +576,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[4]
+	mi := &file_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +589,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Frame) GetHello() *Hello {
@@ -505,7 +621,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +633,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +646,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SnapshotChunk) GetHeader() *SnapshotHeader {
@@ -582,7 +698,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +710,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +723,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SnapshotHeader) GetHello() *Hello {
@@ -686,7 +802,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +814,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +827,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotEnd) GetPairs() uint64 {
@@ -745,7 +861,7 @@ type SnapshotReceived struct {
 
 func (x *SnapshotReceived) Reset() {
 	*x = SnapshotReceived{}
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +873,7 @@ func (x *SnapshotReceived) String() string {
 func (*SnapshotReceived) ProtoMessage() {}
 
 func (x *SnapshotReceived) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +886,7 @@ func (x *SnapshotReceived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReceived.ProtoReflect.Descriptor instead.
 func (*SnapshotReceived) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotReceived) GetInstalled() bool {
@@ -799,7 +915,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"=\n" +
 	"\aRefused\x122\n" +
-	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\"\x80\x02\n" +
+	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\"\xde\x02\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -814,7 +930,18 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05nonce\x18\t \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04want\x18\n" +
 	" \x01(\bR\x04want\x12\x14\n" +
-	"\x05clock\x18\v \x01(\x04R\x05clock\"n\n" +
+	"\x05clock\x18\v \x01(\x04R\x05clock\x129\n" +
+	"\n" +
+	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
+	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\"\xc3\x01\n" +
+	"\tTermCheck\x12\x14\n" +
+	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
+	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +
+	"\vgenerations\x18\x03 \x03(\rR\vgenerations\x12\x1a\n" +
+	"\breplicas\x18\x04 \x03(\x06R\breplicas\x12\x14\n" +
+	"\x05terms\x18\x05 \x03(\x06R\x05terms\x12\x1c\n" +
+	"\tconfirmed\x18\x06 \x03(\x04R\tconfirmed\x12\x16\n" +
+	"\x06denied\x18\a \x03(\x04R\x06denied\"n\n" +
 	"\x05Frame\x12,\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.miruvor.peer.v1.HelloR\x05hello\x127\n" +
 	"\tenvelopes\x18\x02 \x03(\v2\x19.miruvor.peer.v1.EnvelopeR\tenvelopes\"\xa0\x01\n" +
@@ -866,35 +993,37 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Refusal)(0),             // 0: miruvor.peer.v1.Refusal
 	(*Hello)(nil),            // 1: miruvor.peer.v1.Hello
 	(*Welcome)(nil),          // 2: miruvor.peer.v1.Welcome
 	(*Refused)(nil),          // 3: miruvor.peer.v1.Refused
 	(*Envelope)(nil),         // 4: miruvor.peer.v1.Envelope
-	(*Frame)(nil),            // 5: miruvor.peer.v1.Frame
-	(*SnapshotChunk)(nil),    // 6: miruvor.peer.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),   // 7: miruvor.peer.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),      // 8: miruvor.peer.v1.SnapshotEnd
-	(*SnapshotReceived)(nil), // 9: miruvor.peer.v1.SnapshotReceived
+	(*TermCheck)(nil),        // 5: miruvor.peer.v1.TermCheck
+	(*Frame)(nil),            // 6: miruvor.peer.v1.Frame
+	(*SnapshotChunk)(nil),    // 7: miruvor.peer.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),   // 8: miruvor.peer.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),      // 9: miruvor.peer.v1.SnapshotEnd
+	(*SnapshotReceived)(nil), // 10: miruvor.peer.v1.SnapshotReceived
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
-	0, // 0: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
-	1, // 1: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	4, // 2: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	7, // 3: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	8, // 4: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	1, // 5: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	5, // 6: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	6, // 7: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	2, // 8: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	9, // 9: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	8, // [8:10] is the sub-list for method output_type
-	6, // [6:8] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	0,  // 0: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
+	5,  // 1: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
+	1,  // 2: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	4,  // 3: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	8,  // 4: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	9,  // 5: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	1,  // 6: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	6,  // 7: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	7,  // 8: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	2,  // 9: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	10, // 10: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	9,  // [9:11] is the sub-list for method output_type
+	7,  // [7:9] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -908,7 +1037,7 @@ func file_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,142 @@
+package store
+
+import (
+	"bytes"
+	"container/heap"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// serveMergedPage runs on a reader.
+func (r *Request) serveMergedPage() {
+	ask := r.Call.GetScanPage()
+	page := r.merged.read(ask, r.store.config.CacheFull)
+	page.Merged = true
+	for i := range r.merged.parts {
+		if part := &r.merged.parts[i]; part.view == nil {
+			page.LeftOut = append(page.LeftOut, uint64(part.shard))
+		}
+	}
+	r.merged.releaseViews()
+	if ask.FirstOfAll {
+		r.store.load.firstPages.Add(uint64(len(r.merged.parts) - len(page.LeftOut)))
+	}
+	r.store.metrics.mergedPage(len(r.merged.parts), len(page.LeftOut))
+	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
+}
+
+// read merges the parts, each at the time of its iterator. It leaves out a part at its first error,
+// with the records that it has added: a page of that shard alone will handle the error.
+//
+// All iterators are open at once, and each holds a block, which may have a large value. So the
+// remaining parts are left out too when the engine's cache is full of such blocks.
+func (m *mergedPage) read(ask *kvpb.ScanPageRequest, cacheFull func() bool) *kvpb.ScanPageResponse {
+	h := &partHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.parts))}
+	defer h.close()
+	lower, upper := keys.DataBounds(ask.Start, ask.End)
+	for i := range m.parts {
+		part := &m.parts[i]
+		if part.view != nil && (i > 0 && cacheFull() || h.open(part, lower, upper) != nil) {
+			part.leaveOut()
+		}
+	}
+	heap.Init(h)
+	b := newPageBuilder(ask)
+	var owners []*pagePart // of the records
+	for len(h.cursors) > 0 && !b.full() {
+		c := h.cursors[0]
+		err := b.add(c.key, c.it.Value(), c.part.at)
+		if len(owners) < len(b.page.Records) {
+			owners = append(owners, c.part)
+		}
+		if err != nil {
+			h.closeFirst()
+		} else {
+			err = h.advance()
+		}
+		if err != nil {
+			c.part.leaveOut()
+		}
+	}
+	b.page.More = len(h.cursors) > 0
+	b.page.Records = withoutLeftOut(b.page.Records, owners)
+	return b.page
+}
+
+func withoutLeftOut(records []*kvpb.Record, owners []*pagePart) []*kvpb.Record {
+	kept := records[:0]
+	for i, record := range records {
+		if owners[i].view != nil {
+			kept = append(kept, record)
+		}
+	}
+	return kept
+}
+
+// partHeap orders the parts that have records left by their next key.
+type partHeap struct {
+	reverse bool
+	cursors []partCursor
+}
+
+type partCursor struct {
+	key  []byte // the iterator's
+	it   engine.Iterator
+	part *pagePart
+}
+
+// open adds a part, unless it has no key within the bounds. It does not restore the order.
+func (h *partHeap) open(part *pagePart, lower, upper []byte) error {
+	it, err := part.view.Iterate(lower, upper)
+	if err != nil {
+		return err
+	}
+	if !seekStart(it, h.reverse) {
+		defer it.Close()
+		return it.Err()
+	}
+	h.cursors = append(h.cursors, partCursor{it.Key(), it, part})
+	return nil
+}
+
+// advance moves the first cursor to its next key, or removes it.
+func (h *partHeap) advance() error {
+	c := &h.cursors[0]
+	if !stepOn(c.it, h.reverse) {
+		defer h.closeFirst()
+		return c.it.Err()
+	}
+	c.key = c.it.Key()
+	heap.Fix(h, 0)
+	return nil
+}
+
+func (h *partHeap) closeFirst() {
+	it := h.cursors[0].it
+	heap.Pop(h)
+	it.Close()
+}
+
+func (h *partHeap) close() {
+	for _, c := range h.cursors {
+		c.it.Close()
+	}
+}
+
+// Len, Less, Swap, Push and Pop are for container/heap.
+func (h *partHeap) Len() int { return len(h.cursors) }
+
+func (h *partHeap) Less(i, j int) bool {
+	return (bytes.Compare(h.cursors[i].key, h.cursors[j].key) < 0) != h.reverse
+}
+
+func (h *partHeap) Swap(i, j int) { h.cursors[i], h.cursors[j] = h.cursors[j], h.cursors[i] }
+
+func (h *partHeap) Push(any) { panic("only open adds cursors") }
+
+func (h *partHeap) Pop() any {
+	h.cursors = h.cursors[:len(h.cursors)-1]
+	return nil
+}

@@ -1,0 +1,180 @@
+package store
+
+import (
+	"iter"
+	"slices"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// mergedPage is a page of a scan over many shards of this store (docs/internals/scans.md).
+//
+// The worker of the target shares it with the workers of the other shards. Each admits and confirms
+// its own parts, and pins their views. The last one to finish passes the page to a reader.
+//
+// Only the common case is served here. A shard is left out if its read would be refused, or would
+// wait for a lock or an expiry. The router then asks it singly, so each of these rules has one
+// implementation.
+type mergedPage struct {
+	// Until workers is zero, each part belongs to the worker of its shard.
+	parts   []pagePart
+	workers atomic.Int32
+}
+
+// pagePart is one shard's part of a merged page.
+type pagePart struct {
+	shard      ident.ShardID
+	version    uint64
+	generation uint32
+	worker     *worker // never changes, so all workers may read it
+
+	replica *replicaHandle // nil unless the part needs a round
+	view    engine.View    // nil until it is confirmed, and if it is left out
+	at      readTime
+}
+
+const (
+	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
+	maxOthers = 512
+	// partOverhead is the memory of a part.
+	partOverhead = 64
+)
+
+// beginMergedPage takes an admitted request if it names other shards and can be served with them.
+// Otherwise the request is a page of its target, whose refusal tells the router where to go.
+func (w *worker) beginMergedPage(h *replicaHandle, r *Request) bool {
+	ask := r.Call.GetScanPage()
+	if !validOthers(ask.GetOthers(), h.shard) || !h.raft.Leads() && !w.isFresh(h, ask.Stale) {
+		return false
+	}
+	s, others := w.store, ask.Others
+	m := &mergedPage{parts: make([]pagePart, 1, 1+len(others.Shards))}
+	m.parts[0] = pagePart{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: w}
+	workers := []*worker{w}
+	for i, id := range others.Shards {
+		owner := s.workerOf(ident.ShardID(id))
+		m.parts = append(m.parts, pagePart{shard: ident.ShardID(id), generation: others.Generations[i], version: others.Versions[i], worker: owner})
+		if !slices.Contains(workers, owner) {
+			workers = append(workers, owner)
+		}
+	}
+	m.workers.Store(int32(len(workers)))
+	overhead := int64(len(m.parts)) * partOverhead
+	r.merged, r.replica = m, h
+	r.bytes += overhead
+	s.inFlight.Add(overhead)
+	h.inFlight.Add(r.bytes)
+	for _, other := range workers[1:] {
+		other.inbox.post(pageShared{r})
+	}
+	w.admitParts(r)
+	return true
+}
+
+// validOthers reports whether the list has some shards, each once and with an epoch.
+func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
+	n := len(others.GetShards())
+	if n == 0 || n > maxOthers || len(others.Generations) != n || len(others.Versions) != n {
+		return false
+	}
+	for i, id := range others.Shards {
+		if id == uint64(target) || i > 0 && id <= others.Shards[i-1] {
+			return false
+		}
+	}
+	return true
+}
+
+// pageShared is a merged page with parts for this worker.
+type pageShared struct{ request *Request }
+
+func (e pageShared) handle(w *worker) { w.admitParts(e.request) }
+func (e pageShared) abandon()         { e.request.workerDone() }
+
+// partsOf yields the parts that belong to a worker.
+func (m *mergedPage) partsOf(w *worker) iter.Seq[*pagePart] {
+	return func(yield func(*pagePart) bool) {
+		for i := range m.parts {
+			if m.parts[i].worker == w && !yield(&m.parts[i]) {
+				return
+			}
+		}
+	}
+}
+
+// admitParts pins the parts that may be stale, and queues the page if others need a round.
+func (w *worker) admitParts(r *Request) {
+	ask, needsRound := r.Call.GetScanPage(), false
+	for part := range r.merged.partsOf(w) {
+		switch h := w.replicas[part.shard]; {
+		case h == nil, w.logs.stuck, h.row.Generation != part.generation, h.row.Version != part.version:
+		case w.isFresh(h, ask.Stale):
+			at := h.time.Load()
+			part.pin(h, ask, readTime{shard: at, leader: at})
+		case h.raft.Leads():
+			part.replica = h
+			needsRound = true
+		}
+	}
+	if !needsRound {
+		r.workerDone()
+		return
+	}
+	w.termChecks.queued = append(w.termChecks.queued, r)
+}
+
+// isFresh reports whether a replica can serve a stale read at once.
+func (w *worker) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
+	return stale != nil && h.locks.Loaded() && w.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
+}
+
+func (p *pagePart) awaitsRound() bool { return p.replica != nil }
+
+// confirmParts pins the parts whose claims hold, at the end of the page's round.
+func (w *worker) confirmParts(r *Request) {
+	ask := r.Call.GetScanPage()
+	for part := range r.merged.partsOf(w) {
+		if h := part.replica; part.awaitsRound() && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
+			part.pin(h, ask, h.readTime(readTime{}))
+		}
+	}
+	r.workerDone()
+}
+
+// pin is worker.confirm for a part: the shard must not have ended (S13), and must have no lock in
+// the range (X6). The caller has read the time before.
+func (p *pagePart) pin(h *replicaHandle, ask *kvpb.ScanPageRequest, at readTime) {
+	if h.end.Load() != nil {
+		return
+	}
+	if h.locks.Locked() && len(h.locks.BlockingRange(ask.Start, ask.End, at.shard, nil)) > 0 {
+		return
+	}
+	h.served.count(true)
+	h.view.Retain()
+	p.view, p.at = h.view, at
+}
+
+// workerDone ends one worker's share of a merged page. It must not touch the page afterwards.
+func (r *Request) workerDone() {
+	if r.merged.workers.Add(-1) == 0 {
+		r.store.readers.jobs.post(r)
+	}
+}
+
+// leaveOut gives up the view of a part, if it has one.
+func (p *pagePart) leaveOut() {
+	if p.view != nil {
+		p.view.Release()
+		p.view = nil
+	}
+}
+
+func (m *mergedPage) releaseViews() {
+	for i := range m.parts {
+		m.parts[i].leaveOut()
+	}
+}

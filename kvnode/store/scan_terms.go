@@ -1,0 +1,201 @@
+package store
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/peerpb"
+	"github.com/miruvor/miruvor/shard"
+)
+
+// termChecks confirm the shards of merged pages with one message for each peer store (R12a). A
+// ReadIndex round would cost four messages for each shard, and keep all groups awake.
+//
+// A round has these steps:
+//
+//  1. The worker takes all queued pages, and notes a shard.Claim for each of their shards.
+//  2. It asks each store whether its voters are still in the terms of these claims.
+//  3. A claim holds once a majority has confirmed it, and its index is applied.
+//  4. When all claims are decided, or the round times out, the pages go on. They leave out the
+//     shards whose claims do not hold, and a router asks these singly. So nothing is retried here.
+//
+// One round is in flight at a time. A page that arrives meanwhile never joins it, because the claims
+// and answers may be older than the page.
+//
+// Owned by the worker.
+type termChecks struct {
+	queued   []*Request
+	inFlight []*Request
+	round    uint64           // the number of the newest
+	open     []*replicaHandle // their claims are undecided
+	endTick  uint64           // at which the round times out
+}
+
+// claim is a replica's part in the newest round that has needed it.
+type claim struct {
+	shard.Claim
+	round   uint64
+	awaited []ident.StoreID // were asked, and have not answered
+	missing int             // confirmations, for a majority
+	holds   bool
+}
+
+// checkTerms ends the round if it is decided, and starts the next. It runs once in a turn.
+func (w *worker) checkTerms() {
+	c := &w.termChecks
+	for {
+		if len(c.inFlight) > 0 && !w.endTermRound() {
+			return
+		}
+		if len(c.queued) == 0 {
+			return
+		}
+		w.startTermRound()
+	}
+}
+
+func (w *worker) startTermRound() {
+	c := &w.termChecks
+	c.inFlight, c.queued = c.queued, c.inFlight
+	c.round = max(c.round, w.store.firstNumber()) + 1
+	c.endTick = w.ticks + uint64(w.store.config.Raft.ElectionTicks)/2
+	var questions []termQuestion
+	for _, r := range c.inFlight {
+		for part := range r.merged.partsOf(w) {
+			if h := part.replica; part.awaitsRound() && h.claim.round != c.round {
+				questions = w.makeClaim(h, questions)
+			}
+		}
+	}
+	for _, q := range questions {
+		w.sendTermCheck(q.store, ident.ShardID(q.check.Shards[0]), q.check)
+	}
+	w.flushMessages()
+}
+
+// termQuestion is what a round asks of one store.
+type termQuestion struct {
+	store ident.StoreID
+	check *peerpb.TermCheck
+}
+
+// makeClaim adds a replica to the round, and its other voters to the questions.
+func (w *worker) makeClaim(h *replicaHandle, questions []termQuestion) []termQuestion {
+	round := w.termChecks.round
+	made, ok := h.raft.Claim()
+	h.claim = claim{Claim: made, round: round, awaited: h.claim.awaited[:0], missing: len(made.Voters) / 2}
+	if !ok {
+		return questions
+	}
+	w.termChecks.open = append(w.termChecks.open, h)
+	for _, voter := range made.Voters {
+		store := ident.PeerID(voter).Store()
+		if store == w.store.config.Store || !w.checksTerms(store) {
+			continue
+		}
+		i := slices.IndexFunc(questions, func(q termQuestion) bool { return q.store == store })
+		if i < 0 {
+			i = len(questions)
+			questions = append(questions, termQuestion{store, &peerpb.TermCheck{Round: round}})
+		}
+		check := questions[i].check
+		check.Shards = append(check.Shards, uint64(h.shard))
+		check.Generations = append(check.Generations, h.row.Generation)
+		check.Replicas = append(check.Replicas, voter)
+		check.Terms = append(check.Terms, made.Term)
+		h.claim.awaited = append(h.claim.awaited, store)
+	}
+	return questions
+}
+
+// checksTerms reports whether a store is likely to answer. Releases 0.1 and 0.2 drop the question.
+func (w *worker) checksTerms(store ident.StoreID) bool {
+	return w.isLive(store) && w.liveness.of(store).checksTerms
+}
+
+// sendTermCheck queues a question or an answer. The shard selects the worker that gets an answer.
+func (w *worker) sendTermCheck(store ident.StoreID, id ident.ShardID, check *peerpb.TermCheck) {
+	from, to := ident.NewPeerID(w.store.config.Store, w.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
+	o := w.outgoing(store)
+	o.envelopes = append(o.envelopes, transport.Envelope{
+		Shard: id, From: from, To: to, TermCheck: check, Message: raftpb.Message{From: uint64(from), To: uint64(to)},
+	})
+}
+
+// isTermQuestion reports whether all workers must get the envelope.
+func isTermQuestion(m *transport.Envelope) bool { return len(m.TermCheck.GetShards()) > 0 }
+
+func (w *worker) handleTermCheck(m *transport.Envelope) {
+	if isTermQuestion(m) {
+		w.answerTerms(m)
+		return
+	}
+	if m.TermCheck.Round != w.termChecks.round {
+		return // the round has ended
+	}
+	w.countAnswers(m.From.Store(), m.TermCheck.Confirmed, 1)
+	w.countAnswers(m.From.Store(), m.TermCheck.Denied, 0)
+}
+
+// answerTerms answers for the shards that belong to this worker.
+func (w *worker) answerTerms(m *transport.Envelope) {
+	question := m.TermCheck
+	answer := &peerpb.TermCheck{Round: question.Round}
+	for i, id := range question.Shards {
+		switch h := w.replicas[ident.ShardID(id)]; {
+		case h != nil && h.permitted && h.raft.Supports(question.Generations[i], ident.PeerID(question.Replicas[i]), question.Terms[i]):
+			answer.Confirmed = append(answer.Confirmed, id)
+		case w.store.workerOf(ident.ShardID(id)) == w:
+			answer.Denied = append(answer.Denied, id)
+		}
+	}
+	if len(answer.Confirmed)+len(answer.Denied) > 0 {
+		w.sendTermCheck(m.From.Store(), m.Shard, answer)
+	}
+}
+
+// countAnswers counts a store's answer once for each shard, however often it arrives.
+func (w *worker) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
+	for _, id := range shards {
+		h := w.replicas[ident.ShardID(id)]
+		if h == nil || h.claim.round != w.termChecks.round {
+			continue
+		}
+		if i := slices.Index(h.claim.awaited, from); i >= 0 {
+			h.claim.awaited = slices.Delete(h.claim.awaited, i, i+1)
+			h.claim.missing -= confirmations
+		}
+	}
+}
+
+// endTermRound passes on the pages of the round, unless it must wait longer.
+func (w *worker) endTermRound() (ended bool) {
+	c := &w.termChecks
+	c.open = slices.DeleteFunc(c.open, (*replicaHandle).decideClaim)
+	if len(c.open) > 0 && w.ticks < c.endTick {
+		return false
+	}
+	for _, r := range c.inFlight {
+		w.confirmParts(r)
+	}
+	c.open = slices.Delete(c.open, 0, len(c.open))
+	c.inFlight = slices.Delete(c.inFlight, 0, len(c.inFlight))
+	return true
+}
+
+// decideClaim reports whether the claim holds, or no longer can.
+func (h *replicaHandle) decideClaim() (decided bool) {
+	c := &h.claim
+	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.Claim)
+	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.Claim)
+}
+
+// abandonTermChecks passes on the pages of a store that stops. Store.release refuses them.
+func (w *worker) abandonTermChecks() {
+	for _, r := range slices.Concat(w.termChecks.inFlight, w.termChecks.queued) {
+		r.workerDone()
+	}
+}
