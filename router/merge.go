@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -29,17 +30,20 @@ import (
 //   - Pages start small and double, so a scan with a low limit reads little more than it returns.
 //   - All pages together fit the scan's window. A record that exceeds its page is charged to held.
 //   - The cursor of a shard that has split becomes one for each child, after the same key (S20).
+//   - At first the shards with one leader share a cursor, and their store merges them. A short scan
+//     ends there. A shard gets its own cursor if the store leaves it out, or if the scan goes on.
 //
 // Owned by the goroutine of the Scan call.
 type merge struct {
 	ctx     context.Context
 	span    span
 	limit   uint64 // records still to return
-	shards  int    // cursors, those that have ended included
+	shards  int    // pieces, those that have ended included
 	ofAll   bool   // each shard has a part, so each further shard would add a page (S25)
 	from    source
 	held    *gathering // the records that exceed the window
 	cursors []*cursor  // a heap by the first record; none is empty
+	empty   []*cursor  // the others; they must have their next page before the merge goes on
 }
 
 // source is what a merge reads: the shards as they are now, or the pins of a cut.
@@ -108,40 +112,51 @@ func (s *span) skipPast(key []byte) {
 // cursors together may hold.
 func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
-	return m.add(m.open(hashes, m.span, window)...)
+	m.open(hashes, m.span, window)
+	return m.fill()
 }
 
 // open asks every shard that owns some of the hashes for its first page of a span.
-func (m *merge) open(hashes partition.Range, s span, window int) []*cursor {
+func (m *merge) open(hashes partition.Range, s span, window int) {
 	pieces := m.from.divide(hashes)
 	m.shards += len(pieces)
-	page := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
-	cursors := make([]*cursor, len(pieces))
-	for i, piece := range pieces {
-		cursors[i] = &cursor{
+	perShard := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
+	for _, group := range parts.ByLeader(pieces) {
+		c := &cursor{
 			merge:     m,
-			piece:     piece,
+			pieces:    group,
+			target:    group[rand.IntN(len(group))], // the router's statistics count a page for its target
+			merged:    len(group) > 1,
 			remaining: s,
-			page:      min(firstPageBytes, page),
-			max:       page,
+			perShard:  perShard,
+			max:       min(command.MaxValue, perShard*len(group)),
 			next:      make(chan *kvpb.Response, 1),
 			more:      true,
 		}
-		cursors[i].requestPage()
+		c.page = min(firstPageBytes*len(group), c.max)
+		c.requestPage()
+		m.empty = append(m.empty, c)
 	}
-	return cursors
 }
 
-// add waits for the next page of each empty cursor, and puts those with records into the heap. A
-// cursor that has moved leaves its place and its part of the window to new ones.
-func (m *merge) add(empty ...*cursor) error {
-	for i := 0; i < len(empty); i++ {
-		c := empty[i]
+// reopen gives each of some pieces of a cursor new cursors, which continue from its position with
+// their part of the window.
+func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
+	for _, p := range pieces {
+		m.shards--
+		m.open(p.Hashes, c.remaining, 2*c.perShard)
+	}
+}
+
+// fill waits for the next page of each empty cursor, and puts those with records into the heap.
+func (m *merge) fill() error {
+	for len(m.empty) > 0 {
+		c := m.empty[0]
+		m.empty = m.empty[1:]
 		more, err := c.nextPage()
 		switch {
-		case errors.Is(err, errMoved):
-			m.shards--
-			empty = append(empty, m.open(c.piece.Hashes, c.remaining, 2*c.max)...)
+		case errors.Is(err, errReopen):
+			m.reopen(c, c.pieces)
 		case err != nil:
 			return err
 		case more:
@@ -192,7 +207,8 @@ func (m *merge) fixHeap(c *cursor) error {
 	if last > 0 {
 		heap.Fix(m, 0)
 	}
-	return m.add(c)
+	m.empty = append(m.empty, c)
+	return m.fill()
 }
 
 // Len, Less, Swap, Push and Pop are for container/heap.
@@ -217,12 +233,16 @@ func (m *merge) Push(c any) { m.cursors = append(m.cursors, c.(*cursor)) }
 // Pop is unused.
 func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 
-// cursor is one shard's part of a scan.
+// cursor is one shard's part of a scan, or that of several shards which one store merges.
 type cursor struct {
 	merge     *merge
-	piece     parts.Piece
-	remaining span // the range not yet received
-	page      int  // bytes of the next page; doubles up to max
+	pieces    []parts.Piece
+	target    parts.Piece // the one whose route the requests take
+	merged    bool        // it began with several pieces
+	reduced   bool        // a page has left some out
+	perShard  int         // bytes of a page that the window allows for each piece
+	remaining span        // the range not yet received
+	page      int         // bytes of the next page; doubles up to max
 	max       int
 	pages     int // requested
 
@@ -235,18 +255,22 @@ type cursor struct {
 
 func (c *cursor) head() []byte { return c.records[0].Key }
 
-// share estimates this shard's part of the remaining limit. Keys are hashed, so few shards
+// share estimates the cursor's part of the remaining limit. Keys are hashed, so few shards
 // have much more than the mean.
 func (c *cursor) share() uint64 {
 	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
 		return c.merge.limit
 	}
-	mean := float64(c.merge.limit) / float64(c.merge.shards)
+	mean := float64(c.merge.limit) * float64(len(c.pieces)) / float64(c.merge.shards)
 	return min(c.merge.limit, uint64(math.Ceil(mean+2*math.Sqrt(mean))))
 }
 
 // maxDoublings bounds how far pages grow beyond the share.
 const maxDoublings = 16
+
+// maxMergedPages ends the merging at stores for a long scan. Each merged page seeks in all its shards
+// and has one reader, while single shards are read in parallel and ahead.
+const maxMergedPages = 3
 
 // requestPage requests the next page. The limit doubles with each page, because keys with a
 // common tag can give a shard more than its share.
@@ -258,11 +282,14 @@ func (c *cursor) requestPage() {
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
 		WithTypes:  true, // only pop knows whether the scan gets as far as a collection
 	}
+	if c.merged {
+		r.Others = parts.Others(c.pieces, c.target.Pin.Shard)
+	}
 	c.page = min(2*c.page, c.max)
 	c.pages++
 	c.fetching = true
 	next := c.next
-	c.merge.from.fetch(c.merge.ctx, c.piece.Pin, r, func(response *kvpb.Response) {
+	c.merge.from.fetch(c.merge.ctx, c.target.Pin, r, func(response *kvpb.Response) {
 		next <- c.merge.held.admit(response, c.excess(response.GetScanPage().GetRecords()))
 	})
 }
@@ -275,8 +302,8 @@ func (c *cursor) excess(records []*kvpb.Record) int {
 	return len(records[len(records)-1].Value)
 }
 
-// errMoved ends a cursor whose shard has been replaced.
-var errMoved = errors.New("other routes have replaced the shard")
+// errReopen ends a cursor whose target has been replaced, or whose shards are no longer merged.
+var errReopen = errors.New("the pieces need new cursors")
 
 // nextPage loads the next page and prefetches another if it is likely to be needed. It returns
 // false at the end of the shard. A page is empty if all its keys had expired.
@@ -284,6 +311,9 @@ func (c *cursor) nextPage() (bool, error) {
 	c.merge.held.release(c.held)
 	c.records, c.held = nil, 0
 	for c.more && len(c.records) == 0 {
+		if c.merged && (c.reduced || c.pages == maxMergedPages) && !c.fetching {
+			return false, errReopen
+		}
 		if !c.fetching {
 			c.requestPage()
 		}
@@ -295,7 +325,7 @@ func (c *cursor) nextPage() (bool, error) {
 			return false, c.merge.ctx.Err()
 		}
 		if response == nil {
-			return false, errMoved
+			return false, errReopen
 		}
 		if d := response.GetError(); d != nil {
 			return false, kvpb.Error(d)
@@ -306,21 +336,32 @@ func (c *cursor) nextPage() (bool, error) {
 			return false, err
 		}
 		c.keepOwnRecords()
+		if c.merged {
+			c.releaseLeftOut(page)
+		}
 		if !c.more {
 			break
 		}
 		c.remaining.skipPast(page.Last)
-		if uint64(len(c.records)) < c.share() && c.held <= dispatch.LargeValueBytes {
+		if !c.merged && uint64(len(c.records)) < c.share() && c.held <= dispatch.LargeValueBytes {
 			c.requestPage()
 		}
 	}
 	return len(c.records) > 0, nil
 }
 
+// releaseLeftOut gives up the pieces that a page does not cover. The cursor must still be at the
+// start of that page.
+func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
+	covered, leftOut := parts.Covered(c.pieces, c.target.Pin.Shard, page)
+	c.pieces, c.reduced = covered, len(leftOut) > 0
+	c.merge.reopen(c, leftOut)
+}
+
 // keepOwnRecords drops the records of other pieces from a new page, and releases their excess.
 func (c *cursor) keepOwnRecords() {
 	admitted := c.excess(c.records)
-	c.records = c.piece.Own(c.records)
+	c.records = c.target.Own(c.records)
 	c.held = min(admitted, c.excess(c.records))
 	c.merge.held.release(admitted - c.held)
 }
@@ -332,14 +373,14 @@ func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 		page.Last = page.Records[n-1].Key // a store of an earlier version
 	}
 	if page.More && !c.remaining.holds(page.Last) {
-		return fault(c.piece.Pin.Shard, "a page that continues outside the requested range")
+		return fault(c.target.Pin.Shard, "a page that continues outside the requested range")
 	}
 	for i, r := range c.records {
 		if i > 0 && !c.merge.precedes(c.records[i-1].Key, r.Key) {
-			return fault(c.piece.Pin.Shard, fmt.Sprintf("key %q out of order", r.Key))
+			return fault(c.target.Pin.Shard, fmt.Sprintf("key %q out of order", r.Key))
 		}
 		if !c.remaining.holds(r.Key) {
-			return fault(c.piece.Pin.Shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
+			return fault(c.target.Pin.Shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
 		}
 	}
 	return nil

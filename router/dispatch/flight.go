@@ -162,7 +162,8 @@ func (f *flight) chooseStore(route *routes.Route) {
 		f.store = f.hintedStore
 		f.hintedStore = 0
 	}
-	if f.attempts == 0 && f.stale && len(route.Stores) > 0 {
+	merged := f.req.GetScanPage().GetOthers() != nil // only the leader's store is known to have them all
+	if f.attempts == 0 && f.stale && !merged && len(route.Stores) > 0 {
 		f.store = route.Stores[rand.IntN(len(route.Stores))]
 	}
 }

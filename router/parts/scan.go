@@ -1,8 +1,10 @@
 package parts
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -27,6 +29,8 @@ type Piece struct {
 	Hashes partition.Range
 	// partial is set if the shard also has other hashes.
 	partial bool
+	// route is nil unless Divide made the piece.
+	route *routes.Route
 }
 
 // Divide returns one piece for each shard that owns some of the hashes.
@@ -35,7 +39,7 @@ func Divide(table *routes.Table, hashes partition.Range) []Piece {
 	pieces := make([]Piece, len(shards))
 	for i, route := range shards {
 		own := partition.Range{First: max(hashes.First, route.Range.First), Last: min(hashes.Last, route.Range.Last)}
-		pieces[i] = Piece{Pin: PinOf(route), Hashes: own, partial: own != route.Range}
+		pieces[i] = Piece{Pin: PinOf(route), Hashes: own, partial: own != route.Range, route: route}
 	}
 	return pieces
 }
@@ -46,4 +50,61 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 		return records
 	}
 	return slices.DeleteFunc(records, func(r *kvpb.Record) bool { return !p.Hashes.Contains(partition.Of(r.Key)) })
+}
+
+// maxGroup bounds the shards of one request.
+const maxGroup = 256
+
+// ByLeader groups the pieces that one store can merge into a page: whole shards that it leads, in
+// ascending order. Each other piece is a group of its own.
+func ByLeader(pieces []Piece) (groups [][]Piece) {
+	filling := map[ident.StoreID]int{} // positions in groups
+	for i, p := range pieces {
+		if p.partial || p.route == nil || p.route.Leader == 0 {
+			groups = append(groups, pieces[i:i+1:i+1])
+			continue
+		}
+		at, known := filling[p.route.Leader]
+		if !known || len(groups[at]) == maxGroup {
+			at = len(groups)
+			filling[p.route.Leader] = at
+			groups = append(groups, nil)
+		}
+		groups[at] = append(groups[at], p)
+	}
+	for _, group := range groups {
+		slices.SortFunc(group, func(a, b Piece) int { return cmp.Compare(a.Pin.Shard, b.Pin.Shard) })
+	}
+	return groups
+}
+
+// Others names the shards of a group for a request to one of them.
+func Others(group []Piece, target ident.ShardID) *kvpb.Targets {
+	n := len(group) - 1
+	others := &kvpb.Targets{Shards: make([]uint64, 0, n), Generations: make([]uint32, 0, n), Versions: make([]uint64, 0, n)}
+	for _, p := range group {
+		if p.Pin.Shard != target {
+			others.Shards = append(others.Shards, uint64(p.Pin.Shard))
+			others.Generations = append(others.Generations, p.route.Epoch.Generation)
+			others.Versions = append(others.Versions, p.Pin.Version)
+		}
+	}
+	return others
+}
+
+// Covered divides a group into the pieces that a page from target covers, and those that it leaves
+// out. It reuses the memory of the group.
+func Covered(group []Piece, target ident.ShardID, page *kvpb.ScanPageResponse) (covered, leftOut []Piece) {
+	if page.Merged && len(page.LeftOut) == 0 {
+		return group, nil
+	}
+	covered = group[:0]
+	for _, p := range group {
+		if page.Merged && slices.Contains(page.LeftOut, uint64(p.Pin.Shard)) || !page.Merged && p.Pin.Shard != target {
+			leftOut = append(leftOut, p)
+		} else {
+			covered = append(covered, p)
+		}
+	}
+	return covered, leftOut
 }

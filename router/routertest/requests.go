@@ -48,6 +48,9 @@ func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.
 	if s.draining && r.GetTxnPrepare() != nil {
 		return Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %d is about to split", s.id))
 	}
+	if r.GetScanPage().GetOthers() != nil {
+		return c.mergedPage(store, s, r)
+	}
 	return s.data.Do(r)
 }
 

@@ -1,0 +1,44 @@
+package routertest
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// mergedPage serves a page of the target and of those other shards that the store leads.
+func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request) *kvpb.Response {
+	ask := r.GetScanPage()
+	page := &kvpb.ScanPageResponse{Merged: true}
+	shards := []*shard{target}
+	for i, id := range ask.Others.Shards {
+		epoch := &metapb.Epoch{Generation: ask.Others.Generations[i], Version: ask.Others.Versions[i]}
+		s, single := c.shards[ident.ShardID(id)], &kvpb.Request{Target: &kvpb.Target{Shard: id, Epoch: epoch}}
+		if c.unavailable(store, s, single) != nil || c.refusal(store, s, single) != nil {
+			page.LeftOut = append(page.LeftOut, id)
+			continue
+		}
+		shards = append(shards, s)
+	}
+	var records []*kvpb.Record
+	for _, s := range shards {
+		records = append(records, s.data.Scan(&kvpb.ScanRequest{Start: ask.Start, End: ask.End, KeysOnly: ask.KeysOnly})...)
+	}
+	slices.SortFunc(records, func(a, b *kvpb.Record) int { return bytes.Compare(a.Key, b.Key) })
+	if ask.Reverse {
+		slices.Reverse(records)
+	}
+	size := 0
+	for _, record := range records {
+		if len(page.Records) == int(ask.Limit) || size >= int(ask.MaxBytes) {
+			page.More = true
+			break
+		}
+		page.Records, page.Last = append(page.Records, record), record.Key
+		size += record.SizeVT()
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
+}
