@@ -82,6 +82,7 @@ func (c *client) draw() *operation {
 	}
 	if w.odds(0.05) {
 		o.kind, o.shard = scan, c.scanned(o.shard)
+		o.merged = len(w.checker.operations)%3 > 0
 		return o
 	}
 	if w.odds(0.1) {
@@ -170,9 +171,16 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 	w, incarnation := a.client.world, n.incarnation
 	id := ident.ShardID(target.Shard)
 	target.Epoch.Generation = max(target.Epoch.Generation, w.pd.generation(id))
-	n.store.Submit(&store.Request{Call: a.operation.request(target), Respond: func(_ *store.Request, r *kvpb.Response) {
+	call, merged := a.operation.request(target), a.operation.merged
+	if merged {
+		a.mergeWithOthers(n, call)
+	}
+	n.store.Submit(&store.Request{Call: call, Respond: func(_ *store.Request, r *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
+		}
+		if merged {
+			r = a.ownPart(call, r)
 		}
 		w.mark('R', uint64(n.id), r.Id, uint64(r.GetError().GetReason()))
 		a.checkResponse(n, id, r)

@@ -20,6 +20,7 @@ type operation struct {
 	expect  string // the value that guard demands; with guard only
 	padding int    // bytes of padding in a put's value
 	ttl     uint64 // of a put, in ms; 0: none
+	merged  bool   // a scan names other shards too
 
 	transfer *transfer // if the operation is sent as a transaction
 	call     *bankCall // if it only carries a call on collections

@@ -143,6 +143,9 @@ func deposedReader(w *World) {
 	if w.writeAtSuccessor(leader) {
 		w.read(leader)
 		w.advance(50 * millisecond)
+		w.network.passOnlyTermChecks(leader.id)
+		w.scanMerged(leader)
+		w.advance(50 * millisecond)
 	}
 	w.network.heal()
 	w.spreadClients()
@@ -158,7 +161,7 @@ func lateRound(w *World) {
 	}
 	net := w.network
 	net.filter = func(l link, m *transport.Envelope) verdict {
-		if m.Shard == targetShard && l.to == leader.id && m.Message.Type == raftpb.MsgHeartbeatResp && len(m.Message.Context) > 0 {
+		if l.to == leader.id && confirmsRead(m) {
 			return hold
 		}
 		return deliver
@@ -198,11 +201,12 @@ func (w *World) writeAtSuccessor(former *node) bool {
 	return acknowledged && former.claimsToLead()
 }
 
-// read begins a read at a store, whether it leads or not.
+// read begins a get and a merged scan at a store, whether it leads or not.
 func (w *World) read(n *node) {
 	c := newClient(w, 1001)
 	c.pinnedStore = n.id
 	c.do(&operation{shard: targetShard, kind: get, key: "1/0"}, func(*operation) {})
+	w.scanMerged(n)
 }
 
 // claimsToLead reports whether the node's replica of the shard leads in its own view.

@@ -1,0 +1,81 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// A merged scan asks for its shard together with others, so that a term check confirms it (R12a).
+// The checker sees only the records of its own shard.
+
+// mergeWithOthers adds the shards of other initial shards to a scan. Every other time, one that the
+// store leads becomes the target.
+func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
+	w, o := a.client.world, a.operation
+	own, _ := w.keyIn(o.shard)
+	epochs := map[uint64]*metapb.Epoch{r.Target.Shard: r.Target.Epoch}
+	for _, record := range w.pd.records {
+		if initial, _ := w.keyIn(ident.ShardID(record.Id)); initial != own {
+			epochs[record.Id] = &metapb.Epoch{Generation: record.Generation, Version: record.Version}
+		}
+	}
+	for _, report := range n.reports() {
+		if epoch := epochs[report.Shard]; epoch != nil && report.Leader == report.Peer && o.number/2%2 == 0 {
+			r.Target = &kvpb.Target{Shard: report.Shard, Epoch: epoch}
+		}
+	}
+	delete(epochs, r.Target.Shard)
+	others := &kvpb.Targets{Shards: slices.Sorted(maps.Keys(epochs))}
+	for _, id := range others.Shards {
+		others.Generations = append(others.Generations, epochs[id].Generation)
+		others.Versions = append(others.Versions, epochs[id].Version)
+	}
+	r.GetScanPage().Others = others
+}
+
+// ownPart reduces the response to a merged scan to that of its shard. If the page does not cover the
+// shard, it is a refusal, and the next try is single.
+func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response {
+	o, page := a.operation, r.GetScanPage()
+	if !page.GetMerged() && asked.Target.Shard == uint64(o.shard) {
+		return r
+	}
+	if !page.GetMerged() || slices.Contains(page.LeftOut, uint64(o.shard)) {
+		o.merged = false
+		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v is left out", o.shard))
+	}
+	own := a.client.world.checker.history(o.shard).keys
+	page.Records = slices.DeleteFunc(page.Records, func(r *kvpb.Record) bool { return own[string(r.Key)] == nil })
+	return r
+}
+
+// scanMerged begins a merged scan at a store, whether it leads or not.
+func (w *World) scanMerged(n *node) {
+	c := newClient(w, 1002)
+	c.pinnedStore = n.id
+	c.do(&operation{shard: targetShard, kind: scan, merged: true}, func(*operation) {})
+}
+
+// passOnlyTermChecks ends the isolation of a store for term checks, which tell it of no later term.
+func (n *network) passOnlyTermChecks(id ident.StoreID) {
+	n.heal()
+	n.filter = func(l link, m *transport.Envelope) verdict {
+		if m.TermCheck == nil && (l.from == id || l.to == id) {
+			return drop
+		}
+		return deliver
+	}
+}
+
+// confirmsRead reports whether a message answers a read round or a term check of targetShard.
+func confirmsRead(m *transport.Envelope) bool {
+	return slices.Contains(m.TermCheck.GetConfirmed(), uint64(targetShard)) ||
+		m.Shard == targetShard && m.Message.Type == raftpb.MsgHeartbeatResp && len(m.Message.Context) > 0
+}
