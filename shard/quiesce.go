@@ -24,6 +24,9 @@ type QuiescedState struct {
 // Wake resets the idle timer, which delays quiescing.
 func (r *Replica) Wake() { r.idle = 0 }
 
+// IdleTicks counts the ticks since there was anything to do.
+func (r *Replica) IdleTicks() int { return r.idle }
+
 // wakeOn resets the idle timer for all messages but responses to a leader: a candidate must
 // hear from the leader, while a late response changes nothing.
 func (r *Replica) wakeOn(t raftpb.MessageType) {

@@ -72,6 +72,11 @@ func (r *Replica) AwaitsSync() bool { return r.log.HardState().Commit > r.durabl
 // LogBase is the index up to which the log has been compacted.
 func (r *Replica) LogBase() uint64 { return r.log.Base().Index }
 
+// SameRoles reports whether term, leader and members are still those of an earlier status.
+func (r *Replica) SameRoles(s *Status) bool {
+	return s.Term == r.log.HardState().Term && s.Leader == r.leader && s.Conf.Index == r.conf.Index && s.Retired == r.retired
+}
+
 // Status describes the replica.
 func (r *Replica) Status() Status {
 	basic := r.node.BasicStatus()

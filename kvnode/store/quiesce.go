@@ -21,6 +21,9 @@ const (
 	// quiesceAfter is how long a leader is idle before its group quiesces.
 	quiesceAfter   = 20
 	heartbeatEvery = 2
+	// statusTicks is the interval at which a replica publishes its progress, for reports that are
+	// a second apart. A new leader or configuration is published at the next tick.
+	statusTicks = 4
 )
 
 // quiescence holds whether a replica is quiesced and what wakes it.
@@ -147,7 +150,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		return true
 	}
 	if !w.logs.stuck {
-		if !h.touched && w.quiesceLeader(h) {
+		if !h.touched && h.raft.IdleTicks() >= w.store.config.QuiesceAfter && w.quiesceLeader(h) {
 			return false
 		}
 		w.avoidLeadingIfSkewed(h)
@@ -163,7 +166,9 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.quiescence.notified = false
 		w.wakeLeader(h)
 	}
-	h.publishStatus()
+	if w.ticks%statusTicks == 0 || !h.raft.SameRoles(&h.status.Load().Status) {
+		h.publishStatus()
+	}
 	if h.status.Load().Conf.Index != h.peersConf {
 		w.liveness.stale = true // a new member takes missing heartbeats for a broken link
 	}
