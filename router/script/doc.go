@@ -16,7 +16,7 @@
 // Commands go to a callback. The package imports nothing else of the router.
 //
 //	to change                                    edit
-//	the time limit, the memory limit             engine.go (Config)
+//	the time limit, the memory limit, Kill       engine.go
 //	what a value costs; how many runs are large  memory.go
 //	the limits on source code; shebang flags     compile.go
 //	the limits on call depth and stack           state.go
