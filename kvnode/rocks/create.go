@@ -62,6 +62,6 @@ func (e *Engine) createFamiliesSingly(names []string) ([]*grocksdb.ColumnFamilyH
 
 // wrapped returns the field in which an object of grocksdb holds its object of the C API.
 // grocksdb does not export it. If an upgrade renames it, every test of this package panics.
-func wrapped[T grocksdb.DB | grocksdb.Options | grocksdb.ColumnFamilyHandle](object *T) *unsafe.Pointer {
+func wrapped[T grocksdb.DB | grocksdb.Options | grocksdb.ColumnFamilyHandle | grocksdb.Iterator](object *T) *unsafe.Pointer {
 	return (*unsafe.Pointer)(reflect.ValueOf(object).Elem().FieldByName("c").Addr().UnsafePointer())
 }

@@ -3,6 +3,7 @@ package rocks
 import (
 	"bytes"
 	"runtime"
+	"unsafe"
 
 	"github.com/linxGnu/grocksdb"
 
@@ -15,11 +16,13 @@ type iterator struct {
 	family *family
 	read   *grocksdb.ReadOptions
 	walk   *grocksdb.Iterator
+	native unsafe.Pointer // walk's object of the C API
 	pinner runtime.Pinner // of the bounds, which RocksDB reads until the end
 	lower  []byte
 	upper  []byte
 	empty  bool // no key is within the bounds; RocksDB does not take such bounds
 	valid  bool
+	row    row // after the last move
 
 	// See keptIterators.
 	keepable  bool
@@ -58,6 +61,7 @@ func unopened(f *family) *iterator {
 
 func (it *iterator) open() *iterator {
 	it.walk = it.family.engine.db.NewIteratorCF(it.read, it.family.handle)
+	it.native = *wrapped(it.walk)
 	return it
 }
 
@@ -101,51 +105,31 @@ func (it *iterator) pin(key []byte) []byte {
 	return key
 }
 
-func (it *iterator) First() bool {
-	it.walk.SeekToFirst()
-	return it.updateValid()
-}
+func (it *iterator) First() bool { return it.move(toFirst, nil) }
 
-func (it *iterator) Last() bool {
-	it.walk.SeekToLast()
-	return it.updateValid()
-}
+func (it *iterator) Last() bool { return it.move(toLast, nil) }
 
-func (it *iterator) SeekGE(key []byte) bool {
-	it.walk.Seek(key)
-	return it.updateValid()
-}
+func (it *iterator) SeekGE(key []byte) bool { return it.move(toKeyOrNext, key) }
 
 func (it *iterator) SeekLT(key []byte) bool {
 	if it.upper != nil && bytes.Compare(it.upper, key) <= 0 {
 		return it.Last()
 	}
-	it.walk.SeekForPrev(key)
-	if it.updateValid() && bytes.Equal(it.Key(), key) {
+	if it.move(toKeyOrPrev, key) && bytes.Equal(it.Key(), key) {
 		return it.Prev()
 	}
 	return it.valid
 }
 
-func (it *iterator) Next() bool {
-	if !it.valid {
-		return false // RocksDB would abort
-	}
-	it.walk.Next()
-	return it.updateValid()
-}
+// Next and Prev do not move an iterator that is not valid: RocksDB would abort.
+func (it *iterator) Next() bool { return it.valid && it.move(toNext, nil) }
 
-func (it *iterator) Prev() bool {
-	if !it.valid {
-		return false
-	}
-	it.walk.Prev()
-	return it.updateValid()
-}
+func (it *iterator) Prev() bool { return it.valid && it.move(toPrev, nil) }
 
-// updateValid must follow every seek and step.
-func (it *iterator) updateValid() bool {
-	it.valid = !it.empty && it.walk.Valid()
+func (it *iterator) move(how movement, key []byte) bool {
+	it.row = moveIterator(it.native, how, key)
+	it.valid = !it.empty && it.row.valid
+	it.readBytes += len(it.row.value)
 	return it.valid
 }
 
@@ -153,14 +137,12 @@ func (it *iterator) Valid() bool { return it.valid }
 
 func (it *iterator) Key() []byte {
 	it.mustBeValid()
-	return it.walk.Key().Data()
+	return it.row.key
 }
 
 func (it *iterator) Value() []byte {
 	it.mustBeValid()
-	value := it.walk.Value().Data()
-	it.readBytes += len(value)
-	return value
+	return it.row.value
 }
 
 func (it *iterator) mustBeValid() {
@@ -168,13 +150,10 @@ func (it *iterator) mustBeValid() {
 }
 
 func (it *iterator) Err() error {
-	if it.valid {
+	if !it.row.failed {
 		return nil
 	}
-	if err := it.walk.Err(); err != nil {
-		return it.family.engine.fault("iterate", err)
-	}
-	return nil
+	return it.family.engine.fault("iterate", it.walk.Err())
 }
 
 func (it *iterator) Close() {
@@ -182,12 +161,12 @@ func (it *iterator) Close() {
 		return
 	}
 	f := it.family
-	it.keepable = it.keepable && (it.valid || it.walk.Err() == nil)
-	it.valid = false
+	it.keepable = it.keepable && !it.row.failed
+	it.valid, it.row = false, row{}
 	if !f.keep(it) {
 		it.destroy()
 	}
-	it.walk = nil
+	it.walk, it.native = nil, nil
 	f.Release()
 }
 

@@ -121,3 +121,18 @@ func TestIteratorsThatHoldLargeBlocksFillTheCache(t *testing.T) {
 		t.Error("the cache stays full")
 	}
 }
+
+// BenchmarkShortScan reads two records of a space, as a short scan does in each shard.
+func BenchmarkShortScan(b *testing.B) {
+	_, f := withSpace(b)
+	keys := between(0, 400)
+	putKeys(b, f, keys)
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		it := iterate(b, f, keys[i*37%399], []byte("e"))
+		if !it.First() || len(it.Key()) != len(it.Value()) || !it.Next() || len(it.Key()) == 0 {
+			b.Fatal("a record is missing")
+		}
+		it.Close()
+	}
+}
