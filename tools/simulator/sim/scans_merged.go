@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -63,19 +61,42 @@ func (w *World) scanMerged(n *node) {
 	c.do(&operation{shard: targetShard, kind: scan, merged: true}, func(*operation) {})
 }
 
-// passOnlyTermChecks ends the isolation of a store for term checks, which tell it of no later term.
-func (n *network) passOnlyTermChecks(id ident.StoreID) {
-	n.heal()
-	n.filter = func(l link, m *transport.Envelope) verdict {
-		if m.TermCheck == nil && (l.from == id || l.to == id) {
+// deposedScanner scans at a leader that does not know of its successor. First its term check reaches
+// the voters, and nothing else does. Then it gets only the answers to a check from before the election.
+func deposedScanner(w *World) {
+	w.advance(w.between(100*millisecond, 200*millisecond))
+	leader, _ := w.roles()
+	if leader == nil {
+		return
+	}
+	net := w.network
+	var answers []packet
+	net.filter = func(l link, m *transport.Envelope) verdict {
+		if l.to == leader.id && slices.Contains(m.TermCheck.GetConfirmed(), uint64(targetShard)) {
+			answers = append(answers, packet{l, *m})
+		}
+		return deliver
+	}
+	w.scanMerged(leader)
+	w.advance(20 * millisecond)
+	leader.ticksPaused = true
+	net.filter = func(l link, m *transport.Envelope) verdict {
+		if m.TermCheck == nil && (l.from == leader.id || l.to == leader.id) {
 			return drop
 		}
 		return deliver
 	}
-}
-
-// confirmsRead reports whether a message answers a read round or a term check of targetShard.
-func confirmsRead(m *transport.Envelope) bool {
-	return slices.Contains(m.TermCheck.GetConfirmed(), uint64(targetShard)) ||
-		m.Shard == targetShard && m.Message.Type == raftpb.MsgHeartbeatResp && len(m.Message.Context) > 0
+	if w.writeAtSuccessor(leader) {
+		w.scanMerged(leader)
+		w.advance(20 * millisecond)
+		net.isolate(leader.id)
+		w.scanMerged(leader)
+		w.advance(10 * millisecond)
+		for _, p := range answers {
+			net.arrive(p)
+		}
+		w.advance(20 * millisecond)
+	}
+	leader.ticksPaused = false
+	net.heal()
 }

@@ -143,12 +143,10 @@ func deposedReader(w *World) {
 	if w.writeAtSuccessor(leader) {
 		w.read(leader)
 		w.advance(50 * millisecond)
-		w.network.passOnlyTermChecks(leader.id)
-		w.scanMerged(leader)
-		w.advance(50 * millisecond)
 	}
 	w.network.heal()
 	w.spreadClients()
+	deposedScanner(w)
 }
 
 // lateRound holds the responses to a read round, deposes the leader without its knowledge, and
@@ -161,7 +159,7 @@ func lateRound(w *World) {
 	}
 	net := w.network
 	net.filter = func(l link, m *transport.Envelope) verdict {
-		if l.to == leader.id && confirmsRead(m) {
+		if m.Shard == targetShard && l.to == leader.id && m.Message.Type == raftpb.MsgHeartbeatResp && len(m.Message.Context) > 0 {
 			return hold
 		}
 		return deliver
@@ -183,6 +181,7 @@ func lateRound(w *World) {
 		}
 	}
 	net.heal()
+	deposedScanner(w)
 }
 
 // writeAtSuccessor waits for a new leader and writes to it. It reports whether the write
