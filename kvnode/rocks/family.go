@@ -73,7 +73,7 @@ func (f *family) Get(key []byte) ([]byte, bool, error) {
 
 func (f *family) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	if f.space != engine.Local && f.engine.config.isData(lower) && bytes.Compare(lower, upper) < 0 {
-		return f.iterateData(lower, upper), nil
+		return &lentIterator{f.iterateData(lower, upper)}, nil
 	}
 	return newIterator(f, lower, upper), nil
 }

@@ -25,7 +25,6 @@ type iterator struct {
 	row    row // after the last move
 
 	// See keptIterators.
-	keepable  bool
 	commits   uint64 // of the family, before the iterator was opened
 	readBytes int    // of values, since it was last opened
 }
@@ -82,7 +81,7 @@ func (it *iterator) bound(lower, upper []byte) {
 
 // reopen gives a kept iterator new bounds. RocksDB reads them at each seek.
 func (it *iterator) reopen(lower, upper []byte) {
-	it.readBytes = 0
+	it.valid, it.row, it.readBytes = false, row{}, 0
 	if len(lower) > cap(it.lower) || len(upper) > cap(it.upper) {
 		it.pinner.Unpin()
 		it.bound(lower, upper)
@@ -160,18 +159,14 @@ func (it *iterator) Close() {
 	if it.walk == nil {
 		return
 	}
-	f := it.family
-	it.keepable = it.keepable && !it.row.failed
-	it.valid, it.row = false, row{}
-	if !f.keep(it) {
-		it.destroy()
-	}
-	it.walk, it.native = nil, nil
-	f.Release()
+	it.destroy()
+	it.family.Release()
 }
 
 func (it *iterator) destroy() {
+	it.valid, it.row = false, row{}
 	it.walk.Close()
+	it.walk, it.native = nil, nil
 	it.read.Destroy()
 	it.pinner.Unpin()
 }

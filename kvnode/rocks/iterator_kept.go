@@ -20,7 +20,7 @@ type keptIterators struct {
 	commits atomic.Uint64
 
 	mu   sync.Mutex
-	idle []iterator // copies, so that a second Close by the former user has no effect
+	idle []*iterator
 }
 
 const (
@@ -31,10 +31,26 @@ const (
 	// maxKeptReadBytes spares the iterators of long reads, whose buffers for reading ahead have grown.
 	maxKeptReadBytes = 32 << 10
 	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
-	checkCacheEvery = 32
+	checkCacheEvery = 64
 )
 
-// iterateData returns a kept iterator with new bounds, or a new one that Close may keep.
+// lentIterator is one use of an iterator that may be kept. A second Close must not reach the next user.
+type lentIterator struct{ *iterator }
+
+func (l *lentIterator) Close() {
+	it := l.iterator
+	if it == nil {
+		return
+	}
+	l.iterator = nil
+	f := it.family
+	if !f.keep(it) {
+		it.destroy()
+	}
+	f.Release()
+}
+
+// iterateData returns a kept iterator with new bounds, or a new one.
 func (f *family) iterateData(lower, upper []byte) *iterator {
 	f.engine.checkCache()
 	commits := f.kept.commits.Load()
@@ -47,7 +63,7 @@ func (f *family) iterateData(lower, upper []byte) *iterator {
 		it.destroy()
 	}
 	it := newIterator(f, lower, upper)
-	it.keepable, it.commits = commits&unfinished == 0, commits
+	it.commits = commits
 	return it
 }
 
@@ -60,16 +76,17 @@ func (f *family) takeKept() *iterator {
 		return nil
 	}
 	it := k.idle[last]
-	k.idle[last] = iterator{}
+	k.idle[last] = nil
 	k.idle = k.idle[:last]
 	f.engine.kept.Add(-1)
-	return &it
+	return it
 }
 
 // keep takes over an iterator that is being closed, if it can be used again and there is room.
 func (f *family) keep(it *iterator) bool {
 	e, k := f.engine, &f.kept
-	if !it.keepable || it.readBytes > maxKeptReadBytes || it.commits != k.commits.Load() || e.CacheFull() {
+	current := it.commits&unfinished == 0 && it.commits == k.commits.Load()
+	if !current || it.row.failed || it.readBytes > maxKeptReadBytes || e.CacheFull() {
 		return false
 	}
 	k.mu.Lock()
@@ -77,7 +94,7 @@ func (f *family) keep(it *iterator) bool {
 	if f.dropped.Load() || len(k.idle) == maxKeptOfFamily || e.kept.Load() >= maxKept {
 		return false
 	}
-	k.idle = append(k.idle, *it)
+	k.idle = append(k.idle, it)
 	e.kept.Add(1)
 	return true
 }
@@ -89,8 +106,8 @@ func (f *family) destroyKept() {
 	f.kept.idle = nil
 	f.kept.mu.Unlock()
 	f.engine.kept.Add(-int64(len(idle)))
-	for i := range idle {
-		idle[i].destroy()
+	for _, it := range idle {
+		it.destroy()
 	}
 }
 

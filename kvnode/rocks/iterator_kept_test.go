@@ -64,7 +64,7 @@ func TestAnIteratorIsKeptUntilTheNextCommit(t *testing.T) {
 	scan := func() *grocksdb.Iterator {
 		it := iterate(t, f, []byte("d"), []byte("e"))
 		defer it.Close()
-		return it.(*iterator).walk
+		return it.(*lentIterator).walk
 	}
 	first := scan()
 	if scan() != first {
@@ -106,7 +106,8 @@ func TestIteratorsThatHoldLargeBlocksFillTheCache(t *testing.T) {
 	check(t, err)
 	defer closed(t, e)
 	f := e.spaces[created(t, e)]
-	commitEach(t, f, between(0, 1), func(b *batch, key []byte) { b.Put(f.space, key, make([]byte, 1<<20)) })
+	putKeys(t, f, between(0, 1)) // in one block with the next
+	commitEach(t, f, between(1, 2), func(b *batch, key []byte) { b.Put(f.space, key, make([]byte, 1<<20)) })
 	flushed(t, f)
 	for range checkCacheEvery {
 		it := iterate(t, f, []byte("d"), []byte("e"))
