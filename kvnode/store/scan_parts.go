@@ -138,7 +138,7 @@ func (w *worker) confirmParts(r *Request) {
 	ask := r.Call.GetScanPage()
 	for part := range r.merged.partsOf(w) {
 		if h := part.replica; part.awaitsRound() && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
-			part.pin(h, ask, h.readTime(readTime{}))
+			part.pin(h, ask, h.claim.at)
 		}
 	}
 	r.workerDone()

@@ -41,6 +41,7 @@ type claim struct {
 	awaited []ident.StoreID // were asked, and have not answered
 	missing int             // confirmations, for a majority
 	holds   bool
+	at      readTime // when it began to hold
 }
 
 // checkTerms ends the round if it is decided, and starts the next. It runs once in a turn.
@@ -190,6 +191,9 @@ func (w *worker) endTermRound() (ended bool) {
 func (h *replicaHandle) decideClaim() (decided bool) {
 	c := &h.claim
 	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.Claim)
+	if c.holds {
+		c.at = h.readTime(readTime{})
+	}
 	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.Claim)
 }
 
