@@ -39,7 +39,7 @@ type merge struct {
 	span    span
 	limit   uint64 // records still to return
 	shards  int    // pieces, those that have ended included
-	ofAll   bool   // each shard has a part, so each further shard would add a page (S25)
+	ofAll   bool   // it awaits the first page of every shard, so each further shard would add one (S25)
 	from    source
 	held    *gathering // the records that exceed the window
 	cursors []*cursor  // a heap by the first record; none is empty
@@ -113,7 +113,9 @@ func (s *span) skipPast(key []byte) {
 func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
 	m.open(hashes, m.span, window)
-	return m.fill()
+	err := m.fill()
+	m.ofAll = false // later cursors only continue
+	return err
 }
 
 // open asks every shard that owns some of the hashes for its first page of a span.

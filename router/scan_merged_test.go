@@ -89,10 +89,15 @@ func TestAShardThatIsLeftOutContinuesWhereItWas(t *testing.T) {
 
 func TestALongScanGoesOnWithSingleShards(t *testing.T) {
 	h, keys := withKeys(t, 16<<10)
-	merged, single := h.countPages(func(*kvpb.ScanPageRequest) {})
+	var first atomic.Int32
+	merged, single := h.countPages(func(r *kvpb.ScanPageRequest) {
+		if r.FirstOfAll {
+			first.Add(1)
+		}
+	})
 	slices.Reverse(keys)
 	h.wantScan(t, &kvpb.ScanRequest{Reverse: true}, keys)
-	if int(merged.Load()) != 3*len(h.Stores) || single.Load() < 12 {
-		t.Errorf("%d merged and %d single pages", merged.Load(), single.Load())
+	if int(merged.Load()) != 3*len(h.Stores) || single.Load() < 12 || int(first.Load()) != len(h.Stores) {
+		t.Errorf("%d merged and %d single pages, %d marked as first", merged.Load(), single.Load(), first.Load())
 	}
 }

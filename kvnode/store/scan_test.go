@@ -102,7 +102,7 @@ func TestAMergedPageLeavesOutALockedRange(t *testing.T) {
 	x.wantPage(mergedCall(&kvpb.ScanPageRequest{End: []byte("d")}, 2), "a b")
 }
 
-func TestAMergedPageLeavesOutAShardThatEndsAfterItsAdmission(t *testing.T) {
+func TestAMergedPageLeavesOutAShardThatHasEnded(t *testing.T) {
 	x := newScanRig(t)
 	x.workers[0].replicas[2].end.Store(&shardEnd{})
 	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "a d without [2]")
@@ -148,7 +148,7 @@ func (c *cluster) ledBy(id ident.StoreID) (shards []uint64) {
 	return shards
 }
 
-// scanLed asks a store for all shards that it leads. It returns the keys, and the shards left out.
+// scanLed asks a store for all shards that it leads. The page is nil after a refusal.
 func (c *cluster) scanLed(id ident.StoreID) (led []uint64, page *kvpb.ScanPageResponse) {
 	if led = c.ledBy(id); len(led) < 2 {
 		return led, nil
