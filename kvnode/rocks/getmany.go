@@ -1,6 +1,9 @@
 package rocks
 
-import "cmp"
+import (
+	"cmp"
+	"sync"
+)
 
 const (
 	// usualBytes is room for most keys and values.
@@ -9,11 +12,15 @@ const (
 	largeBytes = 64 << 10
 )
 
+// scratches matter to calls with few keys, such as those of a read over many shards.
+var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
+
 // GetMany reads hot keys from memory and the others from RocksDB, one by one.
 // MultiGetCF of grocksdb costs about the same, and if one key fails it drops the values
 // of all others without freeing them.
 func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error {
-	scratch := make([]byte, 2*usualBytes)
+	scratch := scratches.Get().(*[2 * usualBytes]byte)
+	defer scratches.Put(scratch)
 	r := reading{family: f, name: scratch[:0:usualBytes], value: scratch[usualBytes:]}
 	var first error
 	for i, key := range keys {

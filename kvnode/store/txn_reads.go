@@ -79,14 +79,23 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	response := &kvpb.FetchResponse{Records: make([]*kvpb.GetResponse, len(ask.Keys)), Stamps: f.stamps, Version: r.txnRead.version}
+	// One allocation for the response and its parts.
+	var a struct {
+		response kvpb.Response
+		oneof    kvpb.Response_Fetch
+		fetch    kvpb.FetchResponse
+	}
+	a.oneof.Fetch, a.response.Answer = &a.fetch, &a.oneof
+	response := &a.fetch
+	response.Records = make([]*kvpb.GetResponse, len(ask.Keys))
+	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
 		if f.stamps[i] == 0 { // after the record: a removal is noted before it can be seen
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
 	}
-	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: response}}, nil
+	return &a.response, nil
 }
 
 // fetcher collects the records of a Fetch.
