@@ -51,8 +51,24 @@ func (m *Machine) parsePart(data []byte) (*Part, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a prepared part: %w", err)
 	}
-	p := &Part{Attempt: c.Step.Attempt, PreparedMs: h.Time, Hash: partition.Of(c.Writes[0].Key), data: data}
+	p := &Part{Attempt: c.Step.Attempt, PreparedMs: h.Time, Hash: partition.Of(c.Writes[0].Key), data: data, level: h.Level}
+	if len(c.Writes) <= maxDecodedOps {
+		p.decoded = &c
+	}
 	return p, m.findLocks(p, &c)
+}
+
+// maxDecodedOps bounds the parts that stay decoded until they are finished. Part.Bytes cannot count
+// that memory, which is about 1 KiB each.
+const maxDecodedOps = 4
+
+// command returns the part's TxnPrepare, which must not be changed.
+func (p *Part) command() (*command.Command, error) {
+	if p.decoded != nil {
+		return p.decoded, nil
+	}
+	_, c, err := decodePart(p.data)
+	return &c, err
 }
 
 func (d *Decision) appendTo(b []byte) []byte {

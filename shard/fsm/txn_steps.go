@@ -215,12 +215,12 @@ func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 // evaluatePart passes the command of a stored part to an evaluator with the time and level of its
 // prepare.
 func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Command) (effect.Outcome, error)) (effect.Outcome, error) {
-	h, c, err := decodePart(p.data)
+	c, err := p.command()
 	if err != nil {
 		return effect.Outcome{}, fmt.Errorf("transaction %v: %w", p.ID, err)
 	}
-	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: h.Time, level: h.Level}}
-	out, err := run(&e, &c)
+	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}}
+	out, err := run(&e, c)
 	m.evaluator.Work += e.Work
 	return out, err
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -56,6 +57,8 @@ type Part struct {
 
 	// Owned by the applier.
 	persisted, finished bool
+	level               level.Level      // the shard's at the prepare
+	decoded             *command.Command // of data; nil unless it has at most maxDecodedOps
 }
 
 // lock is a part's hold on one key.
