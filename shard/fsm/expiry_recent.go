@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// maxShortTTLMs bounds the memory of all machines of a store by its writes in this time.
+	// maxShortTTLMs keeps the lists of a store to its writes in this time, unless removals fall behind.
 	maxShortTTLMs = 10_000
-	// maxShortLived bounds that of one machine, at 24 bytes each.
+	// maxShortLived bounds the list of one machine, at 24 bytes each.
 	maxShortLived = 32 << 10
 )
 
