@@ -19,6 +19,10 @@ type commitUpdates struct {
 	due  bool      // one of them cannot wait for a heartbeat
 }
 
+// commitIsUrgent reports whether followers must learn of commits at once. A split waits for them,
+// and so does a transfer after a change of the members, which its target must have applied.
+func (r *Replica) commitIsUrgent() bool { return r.splitting.proposed || r.changing() }
+
 // hold defers m if it only carries a commit index. Any message with at least the same index
 // supersedes the deferred one.
 func (n *commitUpdates) hold(m Message) bool {

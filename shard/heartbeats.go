@@ -29,6 +29,9 @@ func (h *heartbeats) omits(m *raftpb.Message) bool {
 }
 
 // reviewFollowers decides what a leader sends at this tick. It must precede the tick of r.ends.
+//
+// It follows Raft's tick, which may forget which followers are active. They then need a heartbeat,
+// because only an active one can take over the leadership.
 func (r *Replica) reviewFollowers() {
 	h := &r.heartbeats
 	h.current = h.current[:0]
@@ -44,7 +47,7 @@ func (r *Replica) reviewFollowers() {
 		if id == uint64(r.id) || p.State != tracker.StateReplicate {
 			return
 		}
-		if mayOmit && r.AgeTicks(p.Match) == 0 {
+		if mayOmit && p.RecentActive && r.AgeTicks(p.Match) == 0 {
 			h.current = append(h.current, id)
 		}
 		if r.commitUpdates.fitsHeartbeat(id, p.Match) {

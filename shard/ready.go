@@ -159,7 +159,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	if m.Type == raftpb.MsgTimeoutNow {
 		r.lease.end() // its receiver may be elected at once (R16)
 	}
-	if !r.splitting.proposed && r.commitUpdates.hold(message) {
+	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}
 	r.replicated.send(&message.Message)

@@ -178,13 +178,13 @@ func (r *Replica) Tick() {
 	r.votes.tick()
 	r.reads.tick()
 	r.sending.tick()
-	r.reviewFollowers()
-	r.ends.tick(r.log.Last().Index)
 	r.maybeLeaveJoint()
 	r.departure.tick()
 	r.ineligible.tick(r.leader != 0)
 	r.maybeTransfer()
 	r.node.Tick()
+	r.reviewFollowers()
+	r.ends.tick(r.log.Last().Index)
 	r.advanceSuspicion()
 }
 
