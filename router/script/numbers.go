@@ -20,7 +20,7 @@ const (
 // formatNumber is C's %.*g.
 func formatNumber(n float64, digits int) string {
 	switch {
-	case n != 0 && n == math.Trunc(n) && math.Abs(n) < maxPlainInteger:
+	case digits >= luaDigits && n != 0 && n == math.Trunc(n) && math.Abs(n) < maxPlainInteger:
 		return strconv.FormatInt(int64(n), 10)
 	case finite(n):
 		return strconv.FormatFloat(n, 'g', digits, 64)
