@@ -31,6 +31,8 @@ type read struct {
 	fetches []*fetch
 	resized bool // the first round was repeated with room for the values
 	second  bool // the second round is sent
+	// unconfirmed says that the records of the first round may be outdated (X23).
+	unconfirmed bool
 }
 
 func (t *Txn) beginRead() phase {
@@ -48,9 +50,9 @@ func (t *Txn) beginRead() phase {
 	}
 	// The shards share the limit of a response, so that the router's memory does not grow with their number.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
-	unconfirmed := r.needsSecondRound() && t.failedReads == 0 // X23
+	r.unconfirmed = r.needsSecondRound() && t.failedReads == 0
 	for _, f := range r.fetches {
-		f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops, OmitValues: !f.values, MaxBytes: uint32(share), Unconfirmed: unconfirmed})
+		f.send(t, &kvpb.FetchRequest{Keys: f.keys, Ops: f.ops, OmitValues: !f.values, MaxBytes: uint32(share), Unconfirmed: r.unconfirmed})
 	}
 	return r
 }
@@ -111,8 +113,17 @@ func (r *read) handleFailure(t *Txn, s *Step) {
 		t.coordinator.markUnavailable(s.Pin.Shard, t.now)
 		t.unavailable(s.Pin.Shard)
 	default:
-		t.fail(s.err)
+		r.fail(t, s.err)
 	}
+}
+
+// fail ends the transaction, unless outdated records may have caused the error. It then reads again (X23).
+func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
+	if r.unconfirmed && why.Reason == kvpb.Reason_REASON_TOO_LARGE {
+		t.failedReads++
+		return
+	}
+	t.fail(why)
 }
 
 // handleFirstRound reports whether the read is over.
@@ -159,7 +170,7 @@ func (r *read) resize(t *Txn) bool {
 		}
 	}
 	if len(r.txn.Compare) == 0 && r.returnedBytes(r.txn.ThenOps) > command.MaxTxnReturned {
-		t.fail(tooLarge())
+		r.fail(t, tooLarge())
 		return false
 	}
 	if r.resized || total > command.MaxTxnReturned {

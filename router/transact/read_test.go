@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
@@ -177,4 +178,27 @@ func withoutVersions(got *kvpb.TxnResponse) *kvpb.TxnResponse {
 		}
 	}
 	return got
+}
+
+// X23. Deposed leaders answer the unconfirmed fetches, and have missed that the keys have shrunk.
+func TestAReadIsNotRefusedForTheSizeOfOutdatedRecords(t *testing.T) {
+	large := &kvpb.GetResponse{Found: true, Version: 1, Length: command.MaxValue}
+	for name, outdated := range map[string]*kvpb.Response{
+		"values": {Answer: &kvpb.Response_Fetch{Fetch: &kvpb.FetchResponse{Records: []*kvpb.GetResponse{large}, Stamps: []uint64{1}, Version: 1}}},
+		"work":   kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the ops read too much")),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.beginTransfer().run()
+			r := w.begin(then(get(w.a), get(w.b), get(w.c)), transact.Options{}).runWith(func(s *transact.Step) *kvpb.Response {
+				if s.Request.GetFetch().GetUnconfirmed() {
+					return outdated
+				}
+				return w.execute(s)
+			})
+			if got := values(r.txn()); !slices.Equal(got, []string{"-1", "1", ""}) {
+				t.Errorf("%q after %v", got, r.sent)
+			}
+		})
+	}
 }
