@@ -63,6 +63,7 @@ type scriptCall struct {
 	// Results of the last run.
 	output      []byte
 	afterCommit []invocation
+	wrote       bool
 }
 
 func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
@@ -144,6 +145,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.killed = errors.Is(err, script.ErrKilled)
 	if err == nil && !j.scouting {
 		s.script.noteRun(j)
+		s.wrote = j.tx.Wrote()
 		err = j.hold(len(s.output))
 	}
 	if err != nil {
@@ -250,6 +252,9 @@ func (s *scriptCall) allowed(args [][]byte) (allowed, known bool) {
 
 // reply runs after the commit, on the connection's goroutine.
 func (s *scriptCall) reply(w *writer, _ []*kvpb.Response) {
+	if s.wrote {
+		s.script.hasWritten.Store(true)
+	}
 	for _, in := range s.afterCommit {
 		in.run(s.conn, memoryWriter())
 	}

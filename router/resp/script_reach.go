@@ -18,13 +18,18 @@ type compiledScript struct {
 	reach atomic.Uint32
 	// writingRuns counts the latest runs in a row that wrote, up to trustedRuns.
 	writingRuns atomic.Uint32
+	// hasWritten is set once a run that wrote has committed. Below level.Txn none can, and the script must not
+	// get there as a conditional put: it might take a lock that no script can release.
+	hasWritten atomic.Bool
 }
 
 // trustedRuns must have written in a row before a script is expected to write (X23). A wrong guess
 // costs a log entry, and a right one saves a read round.
 const trustedRuns = 8
 
-func (s *compiledScript) usuallyWrites() bool { return s.writingRuns.Load() >= trustedRuns }
+func (s *compiledScript) usuallyWrites() bool {
+	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
+}
 
 // The reach of a script only grows.
 const (
@@ -56,7 +61,7 @@ func (s *compiledScript) noteRun(j *job) {
 	switch {
 	case !j.tx.Wrote():
 		s.writingRuns.Store(0)
-	case !s.usuallyWrites():
+	case s.writingRuns.Load() < trustedRuns:
 		s.writingRuns.Add(1)
 	}
 }
