@@ -210,7 +210,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.store))
 		return
 	}
-	if !f.stale && !f.feed && !f.parked && !f.atStore && !request.Unconfirmed(f.req) { // a deposed leader may answer these
+	if f.provesLeader(r) {
 		f.dispatcher.cache.Confirm(f.route, f.store)
 	}
 	if f.valueOmitted(r) {
@@ -218,6 +218,14 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 		return
 	}
 	f.finish(r)
+}
+
+// provesLeader reports whether a deposed leader could not have given the response.
+func (f *flight) provesLeader(r *kvpb.Response) bool {
+	if f.stale || f.feed || f.parked || f.atStore || request.Unconfirmed(f.req) {
+		return false
+	}
+	return !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(f.route.Shard))
 }
 
 // maxFaults bounds the attempts of a read that fails with FAULT. Corruption is permanent, and
