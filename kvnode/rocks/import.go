@@ -137,6 +137,8 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	// none in a blank family.
 	o.SetAllowGlobalSeqNo(false)
 	o.SetSnapshotConsistency(false) // it would take a sequence number, and no snapshot reads a new space
+	f.kept.beginCommit()
+	defer f.kept.endCommit()
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {
 		return faultOf("ingest an import", err)
 	}

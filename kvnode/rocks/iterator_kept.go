@@ -118,21 +118,25 @@ func (e *Engine) expireKept() {
 	}
 }
 
-// beginCommit precedes a write to RocksDB. endCommit follows it, even after a failure.
+// beginCommit precedes a write to RocksDB or an ingestion. endCommit follows it, even after a failure.
+func (k *keptIterators) beginCommit() { k.commits.Add(begun + 1) }
+
+func (k *keptIterators) endCommit() { k.commits.Add(^uint64(0)) }
+
 func (b *batch) beginCommit() {
 	for _, f := range b.families {
-		f.kept.commits.Add(begun + 1)
+		f.kept.beginCommit()
 	}
 }
 
 func (b *batch) endCommit() {
 	for _, f := range b.families {
-		f.kept.commits.Add(^uint64(0))
+		f.kept.endCommit()
 	}
 }
 
-// CacheFull reports whether readers lately held over half of the block cache. The cache cannot evict
-// such blocks, and would outgrow its size.
+// CacheFull reports whether over half of the block cache was lately pinned, by iterators or as indexes
+// and filters of level 0. The cache cannot evict such blocks, and would outgrow its size.
 func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
 
 // checkCache updates CacheFull now and then, and at each call while it is true.
