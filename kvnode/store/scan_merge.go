@@ -32,13 +32,16 @@ func (r *Request) serveMergedPage() {
 //
 // All iterators are open at once, and each holds a block, which may have a large value. So the
 // remaining parts are left out too when the engine's cache is full of such blocks.
+//
+// A part may have waited long for the others. Its iterator shows the writes of that time, so the locks
+// and expiries of that time count too: a write may have followed a transaction or an expiry.
 func (m *mergedPage) read(ask *kvpb.ScanPageRequest, cacheFull func() bool) *kvpb.ScanPageResponse {
 	h := &partHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.parts))}
 	defer h.close()
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
 	for i := range m.parts {
 		part := &m.parts[i]
-		if part.view != nil && (i > 0 && cacheFull() || h.open(part, lower, upper) != nil) {
+		if part.view != nil && (i > 0 && cacheFull() || part.isLocked(ask) || h.open(part, lower, upper) != nil) {
 			part.leaveOut()
 		}
 	}
@@ -93,6 +96,7 @@ func (h *partHeap) open(part *pagePart, lower, upper []byte) error {
 	if err != nil {
 		return err
 	}
+	part.at.leader = max(part.at.leader, part.replica.time.Load())
 	if !seekStart(it, h.reverse) {
 		defer it.Close()
 		return it.Err()

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // mergedPage is a page of a scan over many shards of this store (docs/internals/scans.md).
@@ -29,10 +30,12 @@ type pagePart struct {
 	shard      ident.ShardID
 	version    uint64
 	generation uint32
+	needsRound bool
 	worker     *worker // never changes, so all workers may read it
 
-	replica *replicaHandle // nil unless the part needs a round
-	view    engine.View    // nil until it is confirmed, and if it is left out
+	replica *replicaHandle
+	view    engine.View // nil until it is confirmed, and if it is left out
+	locks   *fsm.Txns   // those of view
 	at      readTime
 }
 
@@ -40,7 +43,7 @@ const (
 	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
 	maxOthers = 512
 	// partOverhead is the memory of a part.
-	partOverhead = 64
+	partOverhead = 80
 )
 
 // beginMergedPage takes an admitted request if it names other shards and can be served with them.
@@ -109,13 +112,15 @@ func (m *mergedPage) partsOf(w *worker) iter.Seq[*pagePart] {
 func (w *worker) admitParts(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
 	for part := range r.merged.partsOf(w) {
-		switch h := w.replicas[part.shard]; {
+		h := w.replicas[part.shard]
+		part.replica = h
+		switch {
 		case h == nil, w.logs.stuck, h.row.Generation != part.generation, h.row.Version != part.version:
 		case w.isFresh(h, ask.Stale):
 			at := h.time.Load()
-			part.pin(h, ask, readTime{shard: at, leader: at})
+			part.pin(ask, readTime{shard: at, leader: at})
 		case h.raft.Leads():
-			part.replica = h
+			part.needsRound = true
 			needsRound = true
 		}
 	}
@@ -131,14 +136,12 @@ func (w *worker) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
 	return stale != nil && h.locks.Loaded() && w.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-func (p *pagePart) awaitsRound() bool { return p.replica != nil }
-
 // confirmParts pins the parts whose claims hold, at the end of the page's round.
 func (w *worker) confirmParts(r *Request) {
 	ask := r.Call.GetScanPage()
 	for part := range r.merged.partsOf(w) {
-		if h := part.replica; part.awaitsRound() && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
-			part.pin(h, ask, h.claim.at)
+		if h := part.replica; part.needsRound && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
+			part.pin(ask, h.claim.at)
 		}
 	}
 	r.workerDone()
@@ -146,16 +149,19 @@ func (w *worker) confirmParts(r *Request) {
 
 // pin is worker.confirm for a part: the shard must not have ended (S13), and must have no lock in
 // the range (X6). The caller has read the time before.
-func (p *pagePart) pin(h *replicaHandle, ask *kvpb.ScanPageRequest, at readTime) {
-	if h.end.Load() != nil {
-		return
-	}
-	if h.locks.Locked() && len(h.locks.BlockingRange(ask.Start, ask.End, at.shard, nil)) > 0 {
+func (p *pagePart) pin(ask *kvpb.ScanPageRequest, at readTime) {
+	h := p.replica
+	p.locks, p.at = h.locks, at
+	if h.end.Load() != nil || p.isLocked(ask) {
 		return
 	}
 	h.served.count(true)
 	h.view.Retain()
-	p.view, p.at = h.view, at
+	p.view = h.view
+}
+
+func (p *pagePart) isLocked(ask *kvpb.ScanPageRequest) bool {
+	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
 // workerDone ends one worker's share of a merged page. It must not touch the page afterwards.

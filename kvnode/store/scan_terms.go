@@ -66,7 +66,7 @@ func (w *worker) startTermRound() {
 	var questions []termQuestion
 	for _, r := range c.inFlight {
 		for part := range r.merged.partsOf(w) {
-			if h := part.replica; part.awaitsRound() && h.claim.round != c.round {
+			if h := part.replica; part.needsRound && h.claim.round != c.round {
 				questions = w.makeClaim(h, questions)
 			}
 		}
