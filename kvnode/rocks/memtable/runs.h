@@ -44,6 +44,7 @@ public:
 	void inserted() {
 		if (unsorted() < limits.sorted) return;
 		std::lock_guard lock(mutex);
+		// cppcheck-suppress identicalConditionAfterEarlyExit ; another thread may have sorted them
 		if (unsorted() < limits.sorted) return;
 		std::vector<Run> next = *runs;
 		next.push_back(sortNew());
