@@ -38,7 +38,7 @@ struct Limits {
 // Gets never wait for either, and inserts only when they reach the limit.
 class Runs {
 public:
-	explicit Runs(HashIndex &index, Limits limits = {}) : index(index), limits(limits) {}
+	explicit Runs(HashIndex &source, Limits bounds = {}) : index(source), limits(bounds) {}
 
 	// inserted must follow each insert into the index.
 	void inserted() {
