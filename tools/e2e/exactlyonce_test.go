@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -176,17 +177,20 @@ func (c *cluster) killRouter(r *process) func() string {
 	}
 }
 
-// transferLeaders transfers the leadership of every shard.
+// transferLeaders transfers the leadership of every shard that can. Right after the death of a
+// store none may: earlier transfers still wait for that store, or no follower is reported as caught up.
 func (c *cluster) transferLeaders() string {
 	handed := 0
-	for _, s := range c.shardList() {
-		// Skip shards that are being moved or have no transfer target.
-		if miructl(c.t, "", c.pd.addr, "shard", "transfer-leader", fmt.Sprint(s.ID)).code == 0 {
-			handed++
+	eventually(c.t, time.Minute, "a leader to hand over", func() error {
+		for _, s := range c.shardList() {
+			if miructl(c.t, "", c.pd.addr, "shard", "transfer-leader", fmt.Sprint(s.ID)).code == 0 {
+				handed++
+			}
 		}
-	}
-	if handed == 0 {
-		c.t.Error("no leader was asked to hand over")
-	}
+		if handed == 0 {
+			return errors.New("every shard has refused")
+		}
+		return nil
+	})
 	return fmt.Sprintf("had %d leaders hand over", handed)
 }
