@@ -76,6 +76,7 @@ func (c *cluster) fallBehind(id ident.StoreID, p *panel) {
 	}
 	c.eventually("the logs are cut", func() bool { return c.report(c.leaderBut(id)).LogBytes <= 4*keepLittle })
 	time.Sleep(2 * fresh) // so that what it has is too old for a read that wants it fresh
+	p.write()             // and the snapshot is not
 	c.isolate(0)
 	c.eventually("it has caught up", func() bool { return c.report(id).Applied >= c.report(c.leaderBut(id)).Applied })
 	if c.spaceOf(id) == former {
