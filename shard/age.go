@@ -1,7 +1,7 @@
 package shard
 
 // MaxAgeTicks is the highest age that AgeTicks tells.
-const MaxAgeTicks = 4
+const MaxAgeTicks = 2
 
 // logEnds holds the last index of the log at each of the recent ticks, newest first.
 type logEnds [MaxAgeTicks]uint64

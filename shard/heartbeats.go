@@ -41,7 +41,7 @@ func (r *Replica) reviewFollowers() {
 	}
 	h.ticks++
 	mayOmit := h.ticks/r.config.HeartbeatTicks%keptHeartbeatEvery != 0
-	lowest, mayWait := uint64(math.MaxUint64), 0
+	lowest := uint64(math.MaxUint64)
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		lowest = min(lowest, p.Match)
 		if id == uint64(r.id) || p.State != tracker.StateReplicate {
@@ -50,10 +50,7 @@ func (r *Replica) reviewFollowers() {
 		if mayOmit && p.RecentActive && r.AgeTicks(p.Match) == 0 {
 			h.current = append(h.current, id)
 		}
-		if r.commitUpdates.fitsHeartbeat(id, p.Match) {
-			mayWait++
-		}
 	})
 	r.replicated.index = lowest
-	r.commitUpdates.due = mayWait < len(r.commitUpdates.held)
+	r.commitUpdates.due = r.holdsOldCommit()
 }

@@ -59,6 +59,18 @@ func TestCommitIndexTravelsWithTheNextHeartbeat(t *testing.T) {
 	}
 }
 
+func TestCommitIndexDoesNotWaitForAnOmittedHeartbeat(t *testing.T) {
+	x := newReplicating(t)
+	x.tick()
+	x.put()
+	if sent := slices.Concat(x.acknowledge(x.b, x.c), x.tick()); len(sent) > 0 {
+		t.Fatalf("at the first tick it sends %v", sent)
+	}
+	if sent := x.tick(); len(sent) != 2 || sent[0].Commit != 13 || sent[1].Commit != 13 {
+		t.Errorf("at the second tick it sends %v, want commit index 13 for both followers", sent)
+	}
+}
+
 func TestHeartbeatIsOmittedOnlyAfterAnAcknowledgedAppend(t *testing.T) {
 	x := newReplicating(t)
 	x.tick()
@@ -85,11 +97,14 @@ func TestReadRoundReachesFollowersThatNeedNoHeartbeat(t *testing.T) {
 }
 
 // Both appends are lost. A heartbeat then has the same commit index as the probe, but cannot reveal the gap.
-func TestProbeDoesNotWaitForAHeartbeat(t *testing.T) {
+func TestReadRoundDoesNotDiscardAProbe(t *testing.T) {
 	x := newReplicating(t)
 	x.put()
 	x.ticks(2)
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})
+	if _, round := x.read(); round == nil {
+		t.Fatal("the round was not sent")
+	}
 	if to := receivers(x.tick(), raftpb.MsgApp); !slices.Equal(to, []ident.PeerID{x.b}) {
 		t.Errorf("probes go to %v, want %v", to, x.b)
 	}

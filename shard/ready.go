@@ -34,6 +34,7 @@ func (r *Replica) HasWork() bool {
 //   - readUnderLease precedes startRound, which would put all queued reads into a round.
 //   - bind precedes follow, so that a deposed leader still reports the outcomes of committed
 //     writes.
+//   - Commit updates are released after Raft's messages, which may supersede them.
 func (r *Replica) Ready(out *Outbox) {
 	if r.receiving.switching() {
 		return
@@ -46,7 +47,6 @@ func (r *Replica) Ready(out *Outbox) {
 		r.logTruncated = false
 		out.Frames = append(out.Frames, r.log.Image())
 	}
-	out.Sends = r.commitUpdates.release(out.Sends)
 	r.decide()
 	r.stepReplies()
 	r.proposeFirstEntry()
@@ -54,10 +54,14 @@ func (r *Replica) Ready(out *Outbox) {
 	r.readUnderLease(out)
 	r.startRound()
 	r.maybeTransfer()
-	if !r.node.HasReady() {
-		r.releaseReads(out)
-		return
+	if r.node.HasReady() {
+		r.handleRaftOutput(out)
 	}
+	out.Sends = r.commitUpdates.release(out.Sends)
+	r.releaseReads(out)
+}
+
+func (r *Replica) handleRaftOutput(out *Outbox) {
 	rd := r.node.Ready()
 	for i := range rd.ReadStates {
 		r.reads.confirm(&rd.ReadStates[i])
@@ -81,7 +85,6 @@ func (r *Replica) Ready(out *Outbox) {
 		r.follow(ident.PeerID(rd.SoftState.Lead))
 	}
 	r.checkTerm()
-	r.releaseReads(out)
 }
 
 // append adds entries and hard state to the log. Raft's responses wait until the frame and any

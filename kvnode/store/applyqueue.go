@@ -24,8 +24,8 @@ type applyQueue struct {
 const (
 	maxDeferredEntries = 64      // per replica
 	maxDeferredBytes   = 1 << 20 // per worker
-	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. It is
-	// no more than a commit index may take to arrive and be applied.
+	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. A commit
+	// index may take as long to arrive, and its entries are then applied at once.
 	maxDeferredTicks = shard.MaxAgeTicks
 	// A larger run gains little by waiting, and would then delay the leaders' runs.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
@@ -59,9 +59,14 @@ func (w *worker) queueJob(j job) {
 	f.bytes += j.run.Bytes()
 	if f.bytes >= maxDeferredBytes {
 		w.flushDeferred(func(*replicaHandle) bool { return false })
-	} else if len(h.unapplied[0].run.Entries) >= maxDeferredEntries {
+	} else if len(h.unapplied[0].run.Entries) >= maxDeferredEntries || h.runIsOverdue() {
 		w.submit(h)
 	}
+}
+
+// runIsOverdue reports whether the first entry of the deferred run has waited as long as it may.
+func (h *replicaHandle) runIsOverdue() bool {
+	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
 }
 
 // mayDefer reports whether a job is a follower's run that no client waits for. They do wait for
@@ -108,7 +113,7 @@ func (w *worker) staysDeferred(h *replicaHandle) bool {
 		return false
 	}
 	changes := slices.ContainsFunc(run.Entries, func(e raftpb.Entry) bool { return e.Type != raftpb.EntryNormal })
-	return !changes && h.raft.AgeTicks(run.Entries[0].Index) < maxDeferredTicks
+	return !changes && !h.runIsOverdue()
 }
 
 // submitBacklog passes jobs to the applier, round-robin, until it is full. Any applied run may

@@ -100,10 +100,16 @@ func TestFollowerAppliesAnEntryWithinItsBound(t *testing.T) {
 		"committed late": {func(w *worker, f *follower) {
 			j := f.run(1)
 			f.raft.Tick()
-			f.raft.Tick()
 			w.queueJob(j)
 			w.queueJob(f.run(1))
-		}, maxDeferredTicks - 2},
+		}, maxDeferredTicks - 1},
+		"committed at the bound": {func(w *worker, f *follower) {
+			j := f.run(1)
+			for range maxDeferredTicks {
+				f.raft.Tick()
+			}
+			w.queueJob(j)
+		}, 0},
 		"large": {func(w *worker, f *follower) { w.queueJob(f.run(smallRunBytes)) }, 1},
 		"long": {func(w *worker, f *follower) {
 			for range smallRunEntries {
