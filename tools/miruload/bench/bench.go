@@ -79,6 +79,12 @@ func (b *bench) resume() error {
 	if b.Earlier == nil {
 		return nil
 	}
+	if was, is := b.Earlier.Machine, b.out.Machine; was.CPU != is.CPU || was.Cores != is.Cores {
+		return fmt.Errorf("the earlier rounds ran on another machine (%s, %s): do not resume here", was.CPU, plural.Of(was.Cores, "core"))
+	}
+	for _, note := range b.Earlier.Notes {
+		b.note("%s", note)
+	}
 	for _, old := range b.Earlier.Cells {
 		for _, r := range old.Rounds {
 			if l := r.Load; l.Keys != b.Keys || l.KeyBytes != b.KeyBytes || l.ValueBytes != b.ValueBytes || r.Seconds != b.Window.Seconds() {

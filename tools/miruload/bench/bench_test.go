@@ -96,7 +96,7 @@ func TestAResumedBenchMeasuresOnlyTheMissingRounds(t *testing.T) {
 	c := Config{Etcd: "true", Redis: "true", Rounds: 2, Window: time.Second}.withDefaults()
 	c.Loads = []Load{{Etcd, Put, 1}, {Etcd, Get, 1}, {RedisEverysec, Put, 1}}
 	run := &result.Run{Seconds: 1, Load: result.Load{Keys: c.Keys, KeyBytes: c.KeyBytes, ValueBytes: c.ValueBytes}}
-	c.Earlier = &result.Bench{Cells: []*result.Cell{
+	c.Earlier = &result.Bench{Machine: result.ThisMachine(), Notes: []string{"earlier"}, Cells: []*result.Cell{
 		{System: Etcd, Work: Put, Callers: 1, Rounds: []*result.Run{run, run}},
 		{System: Etcd, Work: Get, Callers: 1, Rounds: []*result.Run{run}},
 		{System: Oxia, Work: Get, Callers: 1, Rounds: []*result.Run{run}},
@@ -118,9 +118,29 @@ func TestAResumedBenchMeasuresOnlyTheMissingRounds(t *testing.T) {
 	if _, ok := b.out.Cell(Oxia, Get, 1); !ok {
 		t.Error("the results of a load that is left out are lost")
 	}
+	if !slices.Contains(b.out.Notes, "earlier") {
+		t.Errorf("the earlier note is not in %q", b.out.Notes)
+	}
 	c.Window *= 2
 	if err := newBench(c, all, nil).resume(); err == nil || !strings.Contains(err.Error(), "a window of 1 s") {
 		t.Errorf("resumed with another window: %v", err)
+	}
+	c.Earlier.Machine.Cores++
+	if err := newBench(c, all, nil).resume(); err == nil || !strings.Contains(err.Error(), "another machine") {
+		t.Errorf("resumed on another machine: %v", err)
+	}
+}
+
+func TestLoadsOfOneClusterKeepTheirOrder(t *testing.T) {
+	loads := []Load{{MiruvorStream, Put, 1}, {MiruvorUnary, Put, 1}, {MiruvorStream, "ycsb-d", 1}}
+	var got []Load
+	one := contenders(Config{})[0]
+	one.loads = loads
+	for _, j := range one.jobs() {
+		got = append(got, j.key())
+	}
+	if !slices.Equal(got, loads) {
+		t.Errorf("got %v, want %v", got, loads)
 	}
 }
 

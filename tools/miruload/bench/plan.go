@@ -171,15 +171,15 @@ type Load struct {
 // jobs lists what is measured of a contender, in order.
 func (c contender) jobs() []job {
 	var all []job
-	for _, w := range c.ways {
-		if len(c.loads) > 0 {
-			for _, l := range c.loads {
-				if l.System == w.system {
-					all = append(all, job{w, l.Work, l.Callers})
-				}
+	if len(c.loads) > 0 {
+		for _, l := range c.loads {
+			if i := slices.IndexFunc(c.ways, func(w variant) bool { return w.system == l.System }); i >= 0 {
+				all = append(all, job{c.ways[i], l.Work, l.Callers})
 			}
-			continue
 		}
+		return all
+	}
+	for _, w := range c.ways {
 		for _, work := range w.works {
 			for _, callers := range []int{Few, Many} {
 				all = append(all, job{w, work, callers})

@@ -90,8 +90,12 @@ func remarks(b *result.Bench) []string {
 		if cpu := c.Of(result.CPUPerOp); len(c.Rounds) > 1 && cpu.Median > 0 {
 			deviations = append(deviations, 100*max(cpu.Max-cpu.Median, cpu.Median-cpu.Min)/cpu.Median)
 		}
+		load := fmt.Sprintf("%s, %s, %s", c.System, c.Work, plural.Of(c.Callers, "client"))
 		if n := c.Failures(); n > 0 {
-			failures = append(failures, fmt.Sprintf("%s, %s, %s: %d failed.", c.System, c.Work, plural.Of(c.Callers, "client"), n))
+			failures = append(failures, fmt.Sprintf("%s: %d failed.", load, n))
+		}
+		if n := c.Missing(); n > 0 {
+			failures = append(failures, fmt.Sprintf("%s: %d found no key.", load, n))
 		}
 	}
 	text := fmt.Sprintf("Figures are medians of rounds of %g s. CPU is the time of all servers per operation. YCSB has its own distributions of keys.", window)

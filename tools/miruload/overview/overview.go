@@ -42,7 +42,8 @@ var ycsb = []struct{ mix, label string }{
 	{"ycsb-f", "F: read-modify-write"},
 }
 
-// Loads lists what the overview measures, in order.
+// Loads lists what the overview measures, in order. YCSB comes last, because it adds keys to the
+// cluster, which the interfaces of Miruvor share.
 func Loads() (loads []bench.Load) {
 	for _, s := range systems {
 		for _, work := range works {
@@ -52,6 +53,8 @@ func Loads() (loads []bench.Load) {
 				}
 			}
 		}
+	}
+	for _, s := range systems {
 		for _, y := range ycsb {
 			if !s.brief && (s.name != bench.RedisEverysec || y.mix != scans) {
 				loads = append(loads, bench.Load{System: s.name, Work: y.mix, Callers: ycsbCallers})

@@ -57,7 +57,9 @@ func TestGapsAndFailuresAreNamed(t *testing.T) {
 	b := measured()
 	b.Cells[0].Rounds = nil
 	b.Cells[1].Rounds[0].Errors = map[string]int64{"refused": 7}
-	markdown(t, b, "| 1 | Miruvor, Go client | - | - | - | - | 12,300", "Incomplete: loads have 0 to 3 rounds", "put, 64 clients: 7 failed")
+	b.Cells[3].Rounds[1].Missing = 5
+	markdown(t, b, "| 1 | Miruvor, Go client | - | - | - | - | 12,300", "Incomplete: loads have 0 to 3 rounds",
+		"put, 64 clients: 7 failed", "get, 1 client: 5 found no key")
 }
 
 func TestTheBarsAreProportionalToTheCost(t *testing.T) {

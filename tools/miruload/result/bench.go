@@ -58,6 +58,14 @@ func (c *Cell) Failures() (n int64) {
 	return n
 }
 
+// Missing counts the reads of all rounds that found no key.
+func (c *Cell) Missing() (n int64) {
+	for _, r := range c.Rounds {
+		n += r.Missing
+	}
+	return n
+}
+
 // AddCost adds a round of which only the CPU time per operation is known, in microseconds.
 func (c *Cell) AddCost(micros float64) {
 	c.Rounds = append(c.Rounds, &Run{CPUPerOp: map[string]float64{Total: micros}})
