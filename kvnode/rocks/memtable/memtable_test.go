@@ -196,17 +196,27 @@ func TestKeysWithTheSameHashStayApart(t *testing.T) {
 }
 
 // RocksDB inserts the batches of a write group in parallel, so an older version may arrive last.
+// One batch begins with other keys, so that later ones overtake it even on a single core.
 func TestConcurrentBatchesLeaveTheNewestVersion(t *testing.T) {
+	const batches, otherKeys = 8, 16_000 // a group takes 128 KiB beside its first batch
 	d := open(t, t.TempDir(), memtable.NewOptions())
 	d.write.SetSync(true) // groups form while one writer waits for the disk
 	for round := range 40 {
-		var writers sync.WaitGroup
-		for w := range 8 {
+		var writers, filled sync.WaitGroup
+		filled.Add(batches)
+		for w := range batches {
 			writers.Go(func() {
 				d.commit(func(b *grocksdb.WriteBatch) {
+					if w == round%batches {
+						for n := range otherKeys {
+							b.Put([]byte{'x', byte(n >> 8), byte(n)}, nil)
+						}
+					}
 					for _, n := range rand.Perm(200) {
 						b.Put(fmt.Append(nil, n), fmt.Append(nil, round, w))
 					}
+					filled.Done()
+					filled.Wait()
 				})
 			})
 		}
