@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"slices"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -46,5 +47,32 @@ func TestConfChangeAppliedDuringSnapshotInstallSkipsRaft(t *testing.T) {
 	r.Installed(after, &out)
 	if r.Switching() || r.applied != 9 {
 		t.Errorf("it stands at %d, switching: %v", r.applied, r.Switching())
+	}
+}
+
+// The leader counts the response towards a majority, so it must not come before the data is durable (R27).
+func TestSnapshotIsAcknowledgedOnlyAfterItsInstall(t *testing.T) {
+	x := newAlone(t)
+	index := x.log.Last().Index + 10
+	staged := &Staged{Generation: x.generation, Message: raftpb.Message{
+		Type: raftpb.MsgSnap, From: uint64(x.b), To: uint64(x.id), Term: 6,
+		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: index, Term: 6, ConfState: x.conf.ConfState}},
+	}}
+	if !x.Restore(staged) {
+		t.Fatal("the snapshot is refused")
+	}
+	acknowledges := func(out *Outbox) bool {
+		return slices.ContainsFunc(out.Replies, func(r Reply) bool {
+			return slices.ContainsFunc(r.messages, func(m raftpb.Message) bool { return m.Type == raftpb.MsgAppResp && m.Index == index })
+		})
+	}
+	var before, after Outbox
+	x.Ready(&before)
+	if len(before.Installs) != 1 || acknowledges(&before) {
+		t.Fatalf("safety violation: it wants %d installs, and already responds with %v", len(before.Installs), before.Replies)
+	}
+	x.Installed(x.conf, &after)
+	if !acknowledges(&after) {
+		t.Errorf("after the install it responds with %v", after.Replies)
 	}
 }
