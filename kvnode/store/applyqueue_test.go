@@ -96,7 +96,7 @@ func TestFollowerAppliesAnEntryWithinItsBound(t *testing.T) {
 		queue func(*worker, *follower)
 		ticks int
 	}{
-		"small": {func(w *worker, f *follower) { w.queueJob(f.run(1)) }, maxDeferredTicks},
+		"small": {func(w *worker, f *follower) { w.queueJob(f.run(1)) }, 2}, // the 100 ms of the guarantees
 		"committed late": {func(w *worker, f *follower) {
 			j := f.run(1)
 			f.raft.Tick()
