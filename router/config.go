@@ -98,6 +98,8 @@ type Config struct {
 	// store; while they wait longer, further ones for that store are answered
 	// BUSY. Default 250 ms.
 	MaxQueueDelay time.Duration
+	// NoTxnGroups sends each step of a transaction over shards at once, even if many are under way.
+	NoTxnGroups bool
 	// SlowRequest is the threshold of the slow log. Default 1 s; negative disables it.
 	SlowRequest time.Duration
 	// MaxInflightPerStream bounds the requests of one client's Stream. Default

@@ -102,6 +102,32 @@ func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
 	}
 }
 
+// X24.
+func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T) {
+	b := openBank(t, router.Config{StopTimeout: time.Millisecond})
+	const stuck = 40
+	var reached atomic.Int32
+	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		ops := r.GetTxnPrepare().GetPart().GetTxn().GetThenOps()
+		if len(ops) == 0 || string(ops[0].GetWrite().GetIncrement().Key) == b.to {
+			return nil, false
+		}
+		reached.Add(1)
+		return nil, true
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	defer cancel()
+	for i := range stuck {
+		callers.Go(func() { b.kv.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
+	}
+	waittest.Until(t, "all prepares have arrived", func() bool { return reached.Load() >= stuck })
+	if got, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
+		t.Errorf("%v, %v", got, err)
+	}
+}
+
 func TestBatchGetReadsAtOneMoment(t *testing.T) {
 	b := openBank(t, router.Config{})
 	var once sync.Once

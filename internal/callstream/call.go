@@ -36,6 +36,9 @@ type Call struct {
 	// Parked marks a call that the server holds until something happens. It passes the same bounds, and
 	// takes no slot from other calls. The caller bounds such calls.
 	Parked bool
+	// Delay, if positive, leaves the call in the queue until Flush or the next call without one. The caller
+	// must flush within that time.
+	Delay time.Duration
 
 	// Set before Settled.
 	Fate       Fate

@@ -23,6 +23,8 @@ type Stream struct {
 	ended  chan struct{} // closed when run returns
 	// wake tells the writer that the queue is not empty.
 	wake chan struct{}
+	// delayed says that a call with a Delay was queued since the last Flush.
+	delayed atomic.Bool
 	// received is set by each message and cleared by WatchHealth.
 	received atomic.Bool
 
@@ -95,11 +97,28 @@ func (s *Stream) Send(c *Call) error {
 	}
 	s.queue = append(s.queue, c)
 	s.sweepBy(c.Deadline)
+	if c.Delay > 0 {
+		c.queuedAt = c.queuedAt.Add(c.Delay) // that wait is no sign of overload
+		s.delayed.Store(true)
+		return nil
+	}
+	s.signal()
+	return nil
+}
+
+// Flush sends the calls that have a Delay. It never blocks.
+func (s *Stream) Flush() {
+	if s.delayed.Swap(false) {
+		s.signal()
+	}
+}
+
+// signal wakes the writer.
+func (s *Stream) signal() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
-	return nil
 }
 
 // timeout is a little less than the time left, so that the server's response arrives before

@@ -69,6 +69,34 @@ func TestCallsShareMessages(t *testing.T) {
 	}
 }
 
+// In virtual time. The wait that the caller has allowed is no queue delay.
+func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxQueueDelay: time.Millisecond})
+		wire := far.accept(t)
+		delay := func(key string) {
+			c := newCall(key, time.Minute)
+			c.Delay = time.Second
+			if err := s.Send(&c.Call); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(c.Delay)
+			if early := wire.poll(); len(early) > 0 {
+				t.Fatalf("%v has left by itself", early)
+			}
+		}
+		delay("flushed")
+		s.Flush()
+		wire.receive(t, 1)
+		delay("first")
+		send(t, s, "second")
+		if got := wire.receive(t, 2); string(got[0].GetGet().Key) != "first" {
+			t.Errorf("the order is %v", got)
+		}
+	})
+}
+
 // A sent call may have taken effect; a queued call has not.
 func TestBrokenStreamDistinguishesSentFromUnsent(t *testing.T) {
 	far := newFar()

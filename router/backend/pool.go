@@ -109,6 +109,13 @@ func (p *Pool) Send(id ident.StoreID, addr string, c *callstream.Call) error {
 	return s.send(c)
 }
 
+// Flush sends the calls that have a Delay, to all stores. It never blocks.
+func (p *Pool) Flush() {
+	for _, s := range *p.stores.Load() {
+		s.flush()
+	}
+}
+
 // Err returns why a store is unavailable; nil if it is available or unknown.
 func (p *Pool) Err(id ident.StoreID) error {
 	s := (*p.stores.Load())[id]

@@ -52,6 +52,15 @@ func (s *store) send(c *callstream.Call) error {
 	return err
 }
 
+func (s *store) flush() {
+	for _, stream := range s.streams {
+		stream.Flush()
+	}
+	if r := s.relay.Load(); r != nil {
+		r.stream.Flush()
+	}
+}
+
 // err returns why calls get through neither directly nor by a relay, or nil.
 func (s *store) err() error {
 	err := s.directErr()

@@ -36,6 +36,8 @@ type Config struct {
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration
+	// NoTxnGroups sends each step of a transaction at once (X24).
+	NoTxnGroups bool
 	// Recorder gets samples and slow requests. With nil they are not reported.
 	Recorder *load.Recorder
 	Log      *slog.Logger
@@ -53,6 +55,7 @@ type Dispatcher struct {
 	session *session.Session // of writes whose clients have none
 
 	coordinator *transact.Coordinator
+	groups      *txnGroups
 	background  background
 
 	admission   admission
@@ -67,11 +70,16 @@ type Dispatcher struct {
 
 // New returns a Dispatcher and registers its metrics.
 func New(c Config) *Dispatcher {
+	groupDelay := maxGroupDelay
+	if c.NoTxnGroups {
+		groupDelay = 0
+	}
 	d := &Dispatcher{
 		cache:       c.Routes,
 		pool:        c.Stores,
 		session:     session.New(rand.Uint64()),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
+		groups:      newTxnGroups(groupDelay, c.Stores.Flush),
 		admission: admission{
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},

@@ -170,7 +170,7 @@ func (f *flight) chooseStore(route *routes.Route) {
 
 func (f *flight) send(table *routes.Table) {
 	c := &f.call
-	if f.attempts > 0 {
+	if f.attempts > 0 || f.backoffs > 0 { // it is too late for the Delay of a step
 		c = &callstream.Call{}
 	}
 	f.attempts++

@@ -28,8 +28,11 @@ type run struct {
 	driving bool
 	pending bool // an event has come since the last call of Next
 	ended   bool
+	// inFlight counts the steps that the machine has given out and that have not ended.
+	inFlight int
 
 	// Owned by the driver.
+	group      groupID // zero while it is in none
 	wakeAt     time.Time
 	cleaningUp bool // the client has its result, and the run holds an admission slot of its own
 }
@@ -56,8 +59,13 @@ func (r *run) drive() {
 	for r.pending && !r.ended {
 		r.pending = false
 		work := r.next()
+		r.inFlight += len(work.Steps)
+		idle := r.inFlight == 0
 		r.mu.Unlock()
 		r.do(&work)
+		if idle {
+			r.leaveGroup()
+		}
 		r.mu.Lock()
 	}
 	r.driving = false
@@ -94,13 +102,7 @@ func (r *run) do(work *transact.Work) {
 		d.resolve(lock)
 	}
 	// The steps come first, so that the client's next request follows the TxnFinish on its stream.
-	for _, s := range work.Steps {
-		step := d.newStep(r.ctx, s, r.endStep)
-		if r.txn != nil {
-			r.txn.shareWindow(step)
-		}
-		step.attempt()
-	}
+	r.startSteps(work.Steps)
 	if work.Result != nil {
 		r.cleaningUp = !work.Done
 		if r.cleaningUp {
@@ -120,6 +122,32 @@ func (r *run) do(work *transact.Work) {
 	}
 }
 
+// startSteps queues steps. Those that a store must sync leave with a group (X24).
+func (r *run) startSteps(steps []*transact.Step) {
+	d, grouped := r.dispatcher, false
+	for _, s := range steps {
+		step := d.newStep(r.ctx, s, r.endStep)
+		if r.txn != nil {
+			r.txn.shareWindow(step)
+		}
+		if request.NeedsSync(s.Request) {
+			step.call.Delay = d.groups.maxDelay
+			grouped = true
+		}
+		step.attempt()
+	}
+	if grouped {
+		r.group = d.groups.join(r.group)
+	}
+}
+
+func (r *run) leaveGroup() {
+	if r.group != 0 {
+		r.dispatcher.groups.leave(r.group)
+		r.group = 0
+	}
+}
+
 func (r *run) end() {
 	if r.cleaningUp {
 		r.dispatcher.admission.release(r.txn.flight.memory)
@@ -134,6 +162,7 @@ func (r *run) end() {
 func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.dispatcher.syncClock(response)
 	r.mu.Lock()
+	r.inFlight--
 	if response == nil {
 		r.machine.Moved(f.step, f.ambiguousErr)
 	} else {

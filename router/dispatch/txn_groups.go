@@ -1,0 +1,113 @@
+package dispatch
+
+import (
+	"sync"
+	"time"
+)
+
+// txnGroups lets concurrent transactions take their steps together (X24).
+//
+// Each message of steps costs a store a round of Raft and a sync, and each shard in it a log entry,
+// however few steps it has. Steps that leave as soon as they can make many small messages. So while
+// many transactions are under way, new steps stay in the queues of their streams until most of the
+// earlier ones are answered. They then leave as one group, and their responses come together again.
+//
+// Only the moment of sending changes. A step keeps its place in the queue, and leaves earlier if any
+// other request goes to its store.
+//
+// It counts transactions, not steps, so one transaction over many shards never waits for itself.
+type txnGroups struct {
+	// flush sends the queued steps. It must not block.
+	flush func()
+	// maxDelay is zero if steps never wait.
+	maxDelay time.Duration
+
+	mu sync.Mutex
+	// open is the group that transactions join, and waiting is its size.
+	open    groupID
+	waiting int
+	// sent counts the transactions of the groups after overdue, whose steps are not all answered.
+	sent int
+	// overdue is the last group that has been waited for in vain.
+	overdue groupID
+	timer   *time.Timer // runs while waiting is positive
+}
+
+// groupID counts groups from 1.
+type groupID uint64
+
+const (
+	// minGrouped is the number of concurrent transactions from which steps wait. Fewer would seldom
+	// share a log entry.
+	minGrouped = 16
+	// maxGroup bounds a group, so that under more load the router works on one while stores work on another.
+	maxGroup = 64
+	// A group leaves once it has this many times as many transactions as are still unanswered. The rest
+	// would otherwise let the slowest step set the pace.
+	groupRatio = 10
+	// maxGroupDelay is about what a full group takes on a busy machine.
+	maxGroupDelay = 5 * time.Millisecond
+)
+
+func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
+	g := &txnGroups{flush: flush, maxDelay: maxDelay, open: 1}
+	g.timer = time.AfterFunc(time.Hour, g.expire)
+	g.timer.Stop()
+	return g
+}
+
+// join moves a transaction that has queued steps from its former group, or from none, to the open one.
+func (g *txnGroups) join(former groupID) groupID {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.remove(former)
+	joined := g.open
+	g.waiting++
+	if g.isDue() {
+		g.send()
+	} else if g.waiting == 1 {
+		g.timer.Reset(g.maxDelay)
+	}
+	return joined
+}
+
+// leave is for a transaction that has no step in flight any more.
+func (g *txnGroups) leave(id groupID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.remove(id)
+	if g.waiting > 0 && g.isDue() {
+		g.send()
+	}
+}
+
+// expire sends a group that has waited long enough. What it has waited for delays no further group.
+func (g *txnGroups) expire() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.waiting > 0 {
+		g.overdue, g.sent = g.open-1, 0
+		g.send()
+	}
+}
+
+func (g *txnGroups) remove(id groupID) {
+	switch {
+	case id == g.open:
+		g.waiting--
+	case id > g.overdue:
+		g.sent--
+	}
+}
+
+func (g *txnGroups) isDue() bool {
+	return g.maxDelay == 0 || g.sent+g.waiting < minGrouped || g.waiting >= min(maxGroup, groupRatio*g.sent)
+}
+
+func (g *txnGroups) send() {
+	g.timer.Stop()
+	g.sent += g.waiting
+	g.waiting = 0
+	g.open++
+	g.flush()
+}
