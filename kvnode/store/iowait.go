@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/sched"
 )
@@ -74,9 +74,11 @@ func (d *ioWaitDetector) measure(call func()) {
 		return
 	}
 	runtime.LockOSThread() // the times are per thread
-	began, before := time.Now(), timesOfThread()
+	stat := openThreadStat()
+	began, before := time.Now(), stat.read()
 	call()
-	took, after := time.Since(began), timesOfThread()
+	took, after := time.Since(began), stat.read()
+	stat.close()
 	runtime.UnlockOSThread()
 	waits, waited := after.slices-before.slices, took-(after.busy-before.busy)
 	d.observe(waits > 0 && waited/time.Duration(waits) >= longWait)
@@ -117,12 +119,28 @@ type threadTimes struct {
 	slices int64
 }
 
-// timesOfThread are zero where the kernel does not count them.
-func timesOfThread() (t threadTimes) {
-	text, err := os.ReadFile("/proc/thread-self/schedstat")
+// threadStat is the descriptor of the file with a thread's times, or -1. An os.File would take
+// several more system calls.
+type threadStat int
+
+func openThreadStat() threadStat {
+	fd, err := unix.Open("/proc/thread-self/schedstat", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return -1
+	}
+	return threadStat(fd)
+}
+
+func (s threadStat) close() { _ = unix.Close(int(s)) } // nothing was written
+
+// read returns zero where the kernel does not count the times.
+func (s threadStat) read() (t threadTimes) {
+	var buffer [64]byte
+	n, err := unix.Pread(int(s), buffer[:], 0)
 	if err != nil {
 		return t
 	}
+	text := buffer[:n]
 	var ran, queued time.Duration
 	if _, err := fmt.Sscan(string(text), &ran, &queued, &t.slices); err != nil {
 		return threadTimes{}

@@ -11,7 +11,9 @@ import (
 // While reads wait for the disk, the store adds processors and shrinks read batches. Both
 // revert afterwards.
 func TestDiskBoundReadsRunInParallel(t *testing.T) {
-	if timesOfThread() == (threadTimes{}) {
+	stat := openThreadStat()
+	defer stat.close()
+	if stat.read() == (threadTimes{}) {
 		t.Skip("this kernel does not count the times of threads")
 	}
 	d, before := newIOWaitDetector(nil, true), runtime.GOMAXPROCS(0)
