@@ -226,6 +226,25 @@ func TestAFetchThatWaitsKeepsTheVersionOfItsConfirmation(t *testing.T) {
 	}
 }
 
+func TestAFetchIsUnchangedOnlyWhileItsShardHasNoNewerWrite(t *testing.T) {
+	x := newTxnRig(t)
+	version := x.must(putCall("other", "v")).GetPut().Version
+	again := func() *kvpb.Request {
+		call := fetchCall("k")
+		call.GetFetch().KnownVersion = version
+		return call
+	}
+	if got := x.must(again()).GetFetch(); !got.Unchanged {
+		t.Errorf("without a write: %v", got)
+	}
+	a := x.prepare(1, "k")
+	fetch := x.waits(again())
+	x.must(finishCall(a, true))
+	if got := fetch.GetFetch(); got.GetUnchanged() || !got.Records[0].Found {
+		t.Errorf("after a write that followed its confirmation: %v", got)
+	}
+}
+
 func TestAFetchReportsAnExpiryOnlyOnceItIsCommitted(t *testing.T) {
 	x := newTxnRig(t)
 	version := x.must(putFor("k", "v", 10)).GetPut().Version

@@ -70,6 +70,18 @@ func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
 // fetch reads keys with their stamps (X12). The keys are not read at one moment: the stamps
 // tell the router whether any has changed since the version.
 func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
+	// One allocation for the response and its parts.
+	var a struct {
+		response kvpb.Response
+		oneof    kvpb.Response_Fetch
+		fetch    kvpb.FetchResponse
+	}
+	a.oneof.Fetch, a.response.Answer = &a.fetch, &a.oneof
+	response := &a.fetch
+	if ask.KnownVersion != 0 && ask.KnownVersion == r.txnRead.locks.LastWrite() {
+		response.Unchanged = true
+		return &a.response, nil
+	}
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
 	f.stamps = make([]uint64, len(ask.Keys))
@@ -79,14 +91,6 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	// One allocation for the response and its parts.
-	var a struct {
-		response kvpb.Response
-		oneof    kvpb.Response_Fetch
-		fetch    kvpb.FetchResponse
-	}
-	a.oneof.Fetch, a.response.Answer = &a.fetch, &a.oneof
-	response := &a.fetch
 	response.Records = make([]*kvpb.GetResponse, len(ask.Keys))
 	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {

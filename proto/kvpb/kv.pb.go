@@ -4680,7 +4680,9 @@ type FetchRequest struct {
 	// times. Ops need feature level 7.
 	Ops [][]byte `protobuf:"bytes,4,rep,name=ops,proto3" json:"ops,omitempty"`
 	// As in a get.
-	Unconfirmed   bool `protobuf:"varint,5,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Unconfirmed bool `protobuf:"varint,5,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// If the shard has had no write since this version, the response may say only that. Zero means none.
+	KnownVersion  uint64 `protobuf:"varint,6,opt,name=known_version,json=knownVersion,proto3" json:"known_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4750,6 +4752,13 @@ func (x *FetchRequest) GetUnconfirmed() bool {
 	return false
 }
 
+func (x *FetchRequest) GetKnownVersion() uint64 {
+	if x != nil {
+		return x.KnownVersion
+	}
+	return 0
+}
+
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each key. Without an op, a collection has its type and no value.
@@ -4758,7 +4767,9 @@ type FetchResponse struct {
 	// even an expired one, or else at least that of its last removal.
 	Stamps []uint64 `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`
 	// The shard's version before the keys were read.
-	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// The shard is still at known_version, and the other fields are empty.
+	Unchanged     bool `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4812,6 +4823,13 @@ func (x *FetchResponse) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *FetchResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 // OpenTxnsRequest lists a shard's prepared parts and its decisions to commit, oldest first.
@@ -9601,18 +9619,20 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTxnLock\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04hash\x18\x03 \x01(\aR\x04hash\"\x94\x01\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xb9\x01\n" +
 	"\fFetchRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1f\n" +
 	"\vomit_values\x18\x02 \x01(\bR\n" +
 	"omitValues\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x10\n" +
 	"\x03ops\x18\x04 \x03(\fR\x03ops\x12 \n" +
-	"\vunconfirmed\x18\x05 \x01(\bR\vunconfirmed\"w\n" +
+	"\vunconfirmed\x18\x05 \x01(\bR\vunconfirmed\x12#\n" +
+	"\rknown_version\x18\x06 \x01(\x04R\fknownVersion\"\x95\x01\n" +
 	"\rFetchResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"Y\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
+	"\tunchanged\x18\x04 \x01(\bR\tunchanged\"Y\n" +
 	"\x0fOpenTxnsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x1c\n" +
 	"\n" +

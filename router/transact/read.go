@@ -144,7 +144,7 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	}
 	r.second = true
 	for _, f := range r.fetches {
-		f.send(t, &kvpb.FetchRequest{Keys: f.keys, OmitValues: true})
+		f.send(t, &kvpb.FetchRequest{Keys: f.keys, OmitValues: true, KnownVersion: f.knownVersion()})
 	}
 	return false
 }
@@ -208,6 +208,9 @@ func (f *fetch) hasChanged(table *routes.Table) bool {
 		return true
 	}
 	second := f.step.response.GetFetch()
+	if second.Unchanged {
+		return false
+	}
 	for i, was := range f.first.Records {
 		is := second.Records[i]
 		if is.Found != was.Found || is.Version != was.Version || !was.Found && second.Stamps[i] > f.first.Version {

@@ -45,3 +45,11 @@ func (f *fetch) send(t *Txn, r *kvpb.FetchRequest) {
 func (f *fetch) lacksValues() bool {
 	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
 }
+
+// knownVersion is the version of the first fetch if only a write can change its records, and otherwise zero.
+func (f *fetch) knownVersion() uint64 {
+	if slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.ExpiryMs != 0 }) {
+		return 0
+	}
+	return f.first.Version
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -81,6 +82,33 @@ func TestAReadNoticesAKeyThatCameAndWent(t *testing.T) {
 		t.Errorf("it returned %v without reading again", r.result.Response)
 	}
 	r.run().txn()
+}
+
+func TestAReadNoticesAKeyThatExpiresBetweenItsFetches(t *testing.T) {
+	w := newWorld(t)
+	w.shardOf(w.b).Put(w.b, "stays")
+	put := &kvpb.PutRequest{Key: []byte(w.a), Value: []byte("expires"), Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 100}}}
+	w.begin(then(&kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: &kvpb.Write{Is: &kvpb.Write_Put{Put: put}}}}), transact.Options{}).run().txn()
+	r := w.begin(then(get(w.a), get(w.b)), transact.Options{}).deliver(fetch)
+	w.now = w.now.Add(time.Second)
+	if got := values(r.run().txn()); !slices.Equal(got, []string{"", "stays"}) {
+		t.Errorf("%q after %v", got, r.sent)
+	}
+}
+
+func TestTheSecondFetchOfAShardWithoutWritesReturnsNoRecords(t *testing.T) {
+	w := newWorld(t)
+	w.beginTransfer().run()
+	var records []int
+	r := w.begin(then(get(w.a), get(w.b)), transact.Options{})
+	r.runWith(func(s *transact.Step) *kvpb.Response {
+		response := w.execute(s)
+		records = append(records, len(response.GetFetch().Records))
+		return response
+	})
+	if got := values(r.txn()); !slices.Equal(got, []string{"-1", "1"}) || !slices.Equal(records, []int{1, 1, 0, 0}) {
+		t.Errorf("%q from responses with %v records", got, records)
+	}
 }
 
 func TestAReadThatWritersKeepDefeatingTakesLocks(t *testing.T) {

@@ -175,6 +175,9 @@ type Decoder struct {
 	format byte
 	flags  byte
 	err    error
+	// Buffers, if set, holds the Step and the Writes of each command, which are then valid only until
+	// the next use of it.
+	Buffers *Buffers
 }
 
 // Decode opens an entry.
@@ -287,7 +290,7 @@ func (d *Decoder) writes(c *Command) {
 		d.fail("a batch of %d writes in %d bytes", n, len(d.rest))
 		return
 	}
-	c.Writes = make([]Command, n)
+	c.Writes = d.Buffers.newWrites(int(n))
 	for i := range c.Writes {
 		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches()) {
 			d.fail("a batch in a batch")
@@ -320,6 +323,11 @@ func (d *Decoder) byte() byte {
 }
 
 func (d *Decoder) uvarint() uint64 {
+	if len(d.rest) > 0 && d.rest[0] < 0x80 { // most integers have one byte
+		v := d.rest[0]
+		d.rest = d.rest[1:]
+		return uint64(v)
+	}
 	v, n := binary.Uvarint(d.rest)
 	if n <= 0 {
 		d.fail("no integer where one must stand")

@@ -112,6 +112,19 @@ func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	}
 }
 
+// PartMayAmplify reports whether an operation of a part may write or return far more bytes than it carries.
+func (c *Command) PartMayAmplify() bool {
+	_, then, otherwise := c.Parts()
+	for _, branch := range [...][]Command{then, otherwise} {
+		for i := range branch {
+			if !branch[i].Kind.IsWrite() || branch[i].MayAmplify() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // checkStep checks a LargeTxn or a step.
 func (c *Command) checkStep() error {
 	switch {
@@ -231,7 +244,8 @@ func (d *Decoder) step(c *Command) {
 	if c.Kind == LargeTxn {
 		return
 	}
-	s := &Step{Attempt: d.attempt(), Hash: d.hash(), Commit: flags&commitBit != 0, Else: flags&elseBit != 0}
+	s := d.Buffers.newStep()
+	*s = Step{Attempt: d.attempt(), Hash: d.hash(), Commit: flags&commitBit != 0, Else: flags&elseBit != 0}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		s.Participants = append(s.Participants, d.hash())
 	}

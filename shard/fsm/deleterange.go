@@ -18,7 +18,7 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
 	if locked != nil {
-		end = locked.key
+		end = []byte(locked.key)
 	}
 	found, err := m.first(c.Key, end, limit+1)
 	if err != nil {
@@ -29,7 +29,7 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 		if len(found) == 0 {
 			return m.refuseLocked(locked), nil
 		}
-		out.ResumeKey = string(locked.key)
+		out.ResumeKey = locked.key
 	}
 	for i := range found {
 		if i == limit {

@@ -62,7 +62,8 @@ type Machine struct {
 	bytesReturned int     // of previous values in the current entry's outcomes
 	loaded        bool    // Load has run
 	changed       bool    // conf has changed since the last Flush
-	outcomeUnused bool    // the current command has no proposal, and no later one depends on the entry's budget
+	outcomeUnused bool    // the current command has no proposal
+	lastCommand   bool    // it ends its entry, so no later one depends on the entry's budget
 	nodes         nodesOf // scratch
 	key           []byte  // scratch
 	value         []byte  // scratch
@@ -137,6 +138,7 @@ func (m *Machine) Apply(run *Run) error {
 
 // Flush adds the data and metadata of all applied runs to the batch (R3).
 func (m *Machine) Flush(b engine.Batch) error {
+	m.txns.table.lastWrite.Store(m.state.Version()) // before a reader can see the batch (X12)
 	m.flushAll(b)
 	m.flushTrees(b)
 	b.Put(m.view.Space(), keys.State, m.state.encode())
@@ -245,6 +247,8 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.state.Time = max(m.state.Time, h.Time)
 		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
 	}
+	d.Buffers = command.BorrowBuffers()
+	defer d.Buffers.Release()
 	var c command.Command
 	n := 0
 	for ; err == nil && d.Next(&c); n++ {
@@ -262,7 +266,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			m.applySplit(&c, e, run)
 			continue
 		}
-		m.outcomeUnused = len(proposals) == 0 && n == h.Count-1
+		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
 			return err

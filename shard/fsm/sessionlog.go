@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/shard/command"
@@ -126,9 +127,15 @@ func appendOutcome(b []byte, c *command.Command, o *effect.Outcome) []byte {
 	b = binary.AppendUvarint(b, uint64(len(o.Writes)))
 	ops := o.Operations(c)
 	for i := range o.Writes {
-		b = appendSized(b, appendOutcome(nil, &ops[i], &o.Writes[i]))
+		b = prefixSize(appendOutcome(b, &ops[i], &o.Writes[i]), len(b))
 	}
 	return b
+}
+
+// prefixSize inserts the length of b[from:] before it.
+func prefixSize(b []byte, from int) []byte {
+	var size [binary.MaxVarintLen64]byte
+	return slices.Insert(b, from, size[:binary.PutUvarint(size[:], uint64(len(b)-from))]...)
 }
 
 // timeField is the one time of an outcome that is stored.

@@ -37,8 +37,9 @@ func encodePart(c *command.Command, nowMs uint64, l level.Level) []byte {
 	return bytes.Clone(stored.AppendTo(command.AppendHeader(room[:0], command.Header{Time: nowMs, Count: 1, Level: l})))
 }
 
-func decodePart(data []byte) (h command.Header, c command.Command, err error) {
+func decodePart(data []byte, buffers *command.Buffers) (h command.Header, c command.Command, err error) {
 	h, d, err := command.Decode(data)
+	d.Buffers = buffers
 	if err == nil && (!d.Next(&c) || c.Kind != command.TxnPrepare) {
 		err = cmp.Or(d.Err(), errors.New("it holds no TxnPrepare"))
 	}
@@ -47,28 +48,17 @@ func decodePart(data []byte) (h command.Header, c command.Command, err error) {
 
 // parsePart returns the part that is stored as data, which it keeps.
 func (m *Machine) parsePart(data []byte) (*Part, error) {
-	h, c, err := decodePart(data)
+	h, c, err := decodePart(data, nil)
 	if err != nil {
 		return nil, fmt.Errorf("a prepared part: %w", err)
 	}
-	p := &Part{Attempt: c.Step.Attempt, PreparedMs: h.Time, Hash: partition.Of(c.Writes[0].Key), data: data, level: h.Level}
-	if len(c.Writes) <= maxDecodedOps {
-		p.decoded = &c
-	}
-	return p, m.findLocks(p, &c)
+	return m.newPart(&c, data, h.Time, h.Level)
 }
 
-// maxDecodedOps bounds the parts that stay decoded until they are finished. Part.Bytes cannot count
-// that memory, which is about 1 KiB each.
-const maxDecodedOps = 4
-
-// command returns the part's TxnPrepare, which must not be changed.
-func (p *Part) command() (*command.Command, error) {
-	if p.decoded != nil {
-		return p.decoded, nil
-	}
-	_, c, err := decodePart(p.data)
-	return &c, err
+// newPart returns the part of a TxnPrepare that is stored as data. It keeps nothing of the command.
+func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l level.Level) (*Part, error) {
+	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
+	return p, m.findLocks(p, c)
 }
 
 func (d *Decision) appendTo(b []byte) []byte {

@@ -27,7 +27,7 @@ func (m *Machine) conflict(c *command.Command) *lock {
 
 // lockOn returns a lock that excludes a change or a read of a key, or nil.
 func (m *Machine) lockOn(key []byte, changes bool) *lock {
-	for _, l := range m.txns.table.locks[string(key)] {
+	for l := m.txns.table.locks[string(key)]; l != nil; l = l.next {
 		if !l.part.finished && (changes || l.excludesReaders(m.state.Time)) {
 			return l
 		}
@@ -37,9 +37,10 @@ func (m *Machine) lockOn(key []byte, changes bool) *lock {
 
 // firstLock returns the lock on the first locked key in [start, end), or nil.
 func (m *Machine) firstLock(start, end []byte) (first *lock) {
+	from, to := string(start), string(end)
 	for _, p := range m.txns.table.parts {
-		if locks := p.locksFrom(start); !p.finished && len(locks) > 0 && below(locks[0].key, end) {
-			first, end = &locks[0], locks[0].key
+		if locks := p.locksFrom(from); !p.finished && len(locks) > 0 && below(locks[0].key, to) {
+			first, to = &locks[0], locks[0].key
 		}
 	}
 	return first
@@ -50,24 +51,29 @@ func (m *Machine) refuseLocked(l *lock) effect.Outcome {
 	return effect.Outcome{Refusal: effect.Locked, Time: m.state.Time, Step: &effect.StepOutcome{Lock: l.blocker().Lock()}}
 }
 
+// access is the use of a key by one comparison or operation.
+type access struct {
+	key       []byte
+	exclusive bool
+}
+
 // findLocks sets the locks of a part: one for each key of its command.
 func (m *Machine) findLocks(p *Part, c *command.Command) error {
-	p.locks = make([]lock, 0, len(c.Writes))
+	accesses := make([]access, 0, 8)
 	for key, changes := range c.Accesses() {
-		p.locks = append(p.locks, lock{key: key, part: p, exclusive: changes})
+		accesses = append(accesses, access{key: key, exclusive: changes})
 	}
-	slices.SortFunc(p.locks, exclusiveFirst)
-	p.locks = slices.CompactFunc(p.locks, func(a, b lock) bool { return bytes.Equal(a.key, b.key) })
-	if len(p.locks) < len(c.Writes)/2 {
-		p.locks = slices.Clone(p.locks) // Part.Bytes counts only the locks that are left
-	}
-	for i := range p.locks {
+	slices.SortFunc(accesses, exclusiveFirst)
+	accesses = slices.CompactFunc(accesses, func(a, b access) bool { return bytes.Equal(a.key, b.key) })
+	p.locks = make([]lock, len(accesses))
+	for i, a := range accesses {
 		l := &p.locks[i]
+		*l = lock{key: string(a.key), part: p, exclusive: a.exclusive}
 		if l.exclusive {
 			continue
 		}
 		// A locked record does not change, so a reload finds the same expiry.
-		r, err := m.read(l.key)
+		r, err := m.read(a.key)
 		if err != nil {
 			return err
 		}
@@ -78,8 +84,8 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 	return nil
 }
 
-// exclusiveFirst orders locks by key, and those of one key by strength.
-func exclusiveFirst(a, b lock) int {
+// exclusiveFirst orders accesses by key, and those of one key by strength.
+func exclusiveFirst(a, b access) int {
 	switch order := bytes.Compare(a.key, b.key); {
 	case order != 0 || a.exclusive == b.exclusive:
 		return order

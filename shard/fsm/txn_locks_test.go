@@ -38,12 +38,19 @@ func TestWhichCommandsALockExcludes(t *testing.T) {
 }
 
 func TestASharedLockLastsUntilItsLastHolderEnds(t *testing.T) {
-	h := stepHarness(t)
-	h.do(prepareOf(1, readOf("k")), prepareOf(2, readOf("k")), finishOf(1, true))
-	h.commit()
-	h.expect(effect.Locked, plainPut("k"))
-	h.applyAlone(finishOf(2, true))
-	h.expect(0, plainPut("k"))
+	for _, order := range [][]byte{{1, 2, 3}, {2, 3, 1}, {3, 1, 2}} {
+		h := stepHarness(t)
+		h.do(prepareOf(1, readOf("k")), prepareOf(2, readOf("k")), prepareOf(3, readOf("k")))
+		for _, id := range order {
+			h.expect(effect.Locked, plainPut("k"))
+			h.applyAlone(finishOf(id, true))
+			h.commit()
+		}
+		h.expect(0, plainPut("k"))
+		if left := h.machine.Txns().locks; len(left) > 0 {
+			t.Errorf("in the order %v, locks are left: %v", order, left)
+		}
+	}
 }
 
 func TestABatchAtALockHasNoEffectAndCanBeRetried(t *testing.T) {
@@ -137,6 +144,19 @@ func TestReadersSeeALockEarlyAndItsReleaseLate(t *testing.T) {
 	expectLocked("before the commit of the finish", true)
 	h.commit()
 	expectLocked("after it", false)
+}
+
+func TestTheLastWriteIsPublishedBeforeItIsReadable(t *testing.T) {
+	h := stepHarness(t)
+	version := h.expect(0, plainPut("k")).Version
+	h.must(h.machine.Flush(h.batch))
+	if got := h.machine.Txns().LastWrite(); got != version {
+		t.Errorf("before the commit it is %d, want %d", got, version)
+	}
+	h.restart()
+	if got := h.machine.Txns().LastWrite(); got != version {
+		t.Errorf("after a restart it is %d, want %d", got, version)
+	}
 }
 
 func TestANewMachineSaysThatItsLocksAreNotLoaded(t *testing.T) {

@@ -89,7 +89,7 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
-	p, err := m.parsePart(encodePart(c, m.state.Time, m.state.Level))
+	p, err := m.newPart(c, encodePart(c, m.state.Time, m.state.Level), m.state.Time, m.state.Level)
 	if err != nil {
 		return effect.Outcome{}, err
 	}
@@ -101,10 +101,22 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if c.Session.Client != 0 {
 		m.sessions.record(c, &effect.Outcome{Applied: true}, index, m.state.Time)
 	}
-	if m.outcomeUnused { // the trial changes nothing but the budget
+	return m.try(c)
+}
+
+// try evaluates a new part. That changes nothing but the entry's budget, so a replica that answers no
+// router omits it where it can. The trial of plain writes does not count: their size bounds it.
+func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
+	counts := c.PartMayAmplify()
+	if m.outcomeUnused && (m.lastCommand || !counts) {
 		return effect.Outcome{Applied: true}, nil
 	}
-	return m.evaluator.Prepare(c)
+	work := m.evaluator.Work
+	out, err := m.evaluator.Prepare(c)
+	if !counts {
+		m.evaluator.Work = work
+	}
+	return out, err
 }
 
 // decide applies a TxnDecide (X4).
@@ -215,12 +227,14 @@ func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 // evaluatePart passes the command of a stored part to an evaluator with the time and level of its
 // prepare.
 func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Command) (effect.Outcome, error)) (effect.Outcome, error) {
-	c, err := p.command()
+	buffers := command.BorrowBuffers()
+	defer buffers.Release()
+	_, c, err := decodePart(p.data, buffers)
 	if err != nil {
 		return effect.Outcome{}, fmt.Errorf("transaction %v: %w", p.ID, err)
 	}
 	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}}
-	out, err := run(&e, c)
+	out, err := run(&e, &c)
 	m.evaluator.Work += e.Work
 	return out, err
 }

@@ -33,10 +33,12 @@ type Txns struct {
 	loaded   atomic.Bool
 	locked   atomic.Bool // parts is not empty
 	removals removals
+	// lastWrite is the shard's version, ahead of the engine like the locks.
+	lastWrite atomic.Uint64
 
 	mu        sync.RWMutex
 	parts     []*Part                 // not released, oldest first
-	locks     map[string][]*lock      // of those parts, by key
+	locks     map[string]*lock        // of those parts: the oldest on each key
 	prepared  map[command.TxnID]*Part // not finished
 	partBytes int                     // of prepared
 	commits   map[command.TxnID]*Decision
@@ -52,19 +54,19 @@ type Part struct {
 	Hash partition.Hash
 
 	data     []byte // as it is stored
-	locks    []lock // by key; the keys point into data
+	locks    []lock // by key
 	released atomic.Bool
 
 	// Owned by the applier.
 	persisted, finished bool
-	level               level.Level      // the shard's at the prepare
-	decoded             *command.Command // of data; nil unless it has at most maxDecodedOps
+	level               level.Level // the shard's at the prepare
 }
 
 // lock is a part's hold on one key.
 type lock struct {
-	key       []byte
+	key       string
 	part      *Part
+	next      *lock // the next younger one on the key; guarded like Txns.locks
 	exclusive bool
 	// expiry is that of the record under a shared lock; zero if it does not expire after the prepare.
 	expiry uint64
@@ -76,7 +78,10 @@ func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }
 
-func (l *lock) blocker() Blocker { return Blocker{Part: l.part, Hash: partition.Of(l.key), key: l.key} }
+func (l *lock) blocker() Blocker {
+	key := []byte(l.key)
+	return Blocker{Part: l.part, Hash: partition.Of(key), key: key}
+}
 
 // Released reports whether the part's locks are gone and its writes, if any, are readable.
 func (p *Part) Released() bool { return p.released.Load() }
@@ -91,8 +96,8 @@ const lockBytes = 128
 func (p *Part) Bytes() int { return len(p.data) + lockBytes*len(p.locks) }
 
 // locksFrom returns the part's locks on the keys from start on.
-func (p *Part) locksFrom(start []byte) []lock {
-	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key []byte) int { return bytes.Compare(l.key, key) })
+func (p *Part) locksFrom(start string) []lock {
+	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key string) int { return cmp.Compare(l.key, key) })
 	return p.locks[at:]
 }
 
@@ -129,11 +134,14 @@ func (t *Txns) Locked() bool { return t.locked.Load() }
 // record, and must be read after the record (X12).
 func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
+// LastWrite is a version that no readable write is above (X12).
+func (t *Txns) LastWrite() uint64 { return t.lastWrite.Load() }
+
 // BlockingRead appends the parts for which a read of a key must wait, at a time of the shard.
 func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, l := range t.locks[string(key)] {
+	for l := t.locks[string(key)]; l != nil; l = l.next {
 		if l.excludesReaders(nowMs) {
 			into = append(into, l.blocker())
 		}
@@ -146,9 +154,10 @@ func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker 
 func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []Blocker {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	from, to := string(start), string(end)
 	for _, p := range t.parts {
-		locks := p.locksFrom(start)
-		for i := 0; i < len(locks) && below(locks[i].key, end); i++ {
+		locks := p.locksFrom(from)
+		for i := 0; i < len(locks) && below(locks[i].key, to); i++ {
 			if locks[i].excludesReaders(nowMs) {
 				into = append(into, locks[i].blocker())
 				break
@@ -159,7 +168,7 @@ func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []
 }
 
 // below reports whether a key precedes an upper bound, which is open if it is empty.
-func below(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+func below(key, end string) bool { return end == "" || key < end }
 
 // Part returns the part of an attempt. It is nil if a command proposed now will not meet that part.
 func (t *Txns) Part(id command.TxnID) *Part {
@@ -255,10 +264,11 @@ func (l listed) message(shard ident.ShardID, nowMs uint64) *kvpb.OpenTxn {
 
 func newTxns(version uint64) *Txns {
 	t := &Txns{
-		locks: map[string][]*lock{}, prepared: map[command.TxnID]*Part{},
+		locks: map[string]*lock{}, prepared: map[command.TxnID]*Part{},
 		commits: map[command.TxnID]*Decision{}, aborts: map[command.TxnID]*Decision{},
 	}
 	t.removals.start = version
+	t.lastWrite.Store(version)
 	return t
 }
 
@@ -267,8 +277,7 @@ func (t *Txns) addPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range p.locks {
-		key := string(p.locks[i].key)
-		t.locks[key] = append(t.locks[key], &p.locks[i])
+		t.lock(&p.locks[i])
 	}
 	t.parts = append(t.parts, p)
 	t.prepared[p.ID] = p
@@ -299,14 +308,31 @@ func (t *Txns) release(finished []*Part) {
 	t.locked.Store(len(t.parts) > 0)
 }
 
-func (t *Txns) unlock(l *lock) {
-	holders := t.locks[string(l.key)]
-	if len(holders) == 1 {
-		delete(t.locks, string(l.key))
+func (t *Txns) lock(l *lock) {
+	last := t.locks[l.key]
+	if last == nil {
+		t.locks[l.key] = l
 		return
 	}
-	at := slices.Index(holders, l)
-	t.locks[string(l.key)] = slices.Delete(holders, at, at+1)
+	for last.next != nil {
+		last = last.next
+	}
+	last.next = l
+}
+
+func (t *Txns) unlock(l *lock) {
+	switch before := t.locks[l.key]; {
+	case before != l:
+		for before.next != l {
+			before = before.next
+		}
+		before.next = l.next
+	case l.next != nil:
+		t.locks[l.key] = l.next
+	default:
+		delete(t.locks, l.key)
+	}
+	l.next = nil // a waiting request may still hold the part
 }
 
 // decision returns the record of an attempt, or nil.

@@ -53,6 +53,9 @@ func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
 		got.Records = append(got.Records, read)
 		got.Stamps = append(got.Stamps, stamp)
 	}
+	if r.KnownVersion != 0 && r.KnownVersion == s.Txns().LastWrite() {
+		got = &kvpb.FetchResponse{Unchanged: true}
+	}
 	return &kvpb.Response{Answer: &kvpb.Response_Fetch{Fetch: got}}
 }
 

@@ -103,6 +103,9 @@ func fetchParts(r *kvpb.Request) (all, run int) {
 }
 
 func fetchMatches(r *kvpb.Request, got *kvpb.Response) bool {
+	if got.GetFetch().GetUnchanged() {
+		return r.GetFetch().GetKnownVersion() != 0
+	}
 	n := len(r.GetFetch().GetKeys())
 	return len(got.GetFetch().GetRecords()) == n && len(got.GetFetch().GetStamps()) == n
 }

@@ -1,0 +1,41 @@
+package command
+
+import "sync"
+
+// Buffers is memory that a Decoder uses for one command after the other. A nil Buffers allocates.
+type Buffers struct {
+	step   Step
+	writes []Command // as many as any command has used
+}
+
+var freeBuffers = sync.Pool{New: func() any { return new(Buffers) }}
+
+// BorrowBuffers returns buffers that the caller must Release.
+func BorrowBuffers() *Buffers { return freeBuffers.Get().(*Buffers) }
+
+// Release ends the use of the buffers, and of the last command in them.
+func (b *Buffers) Release() {
+	b.step = Step{}
+	clear(b.writes) // they point into entries
+	b.writes = b.writes[:0]
+	freeBuffers.Put(b)
+}
+
+func (b *Buffers) newStep() *Step {
+	if b == nil {
+		return new(Step)
+	}
+	return &b.step
+}
+
+// newWrites returns commands that the caller must overwrite.
+func (b *Buffers) newWrites(n int) []Command {
+	if b == nil || n > MaxBatch {
+		return make([]Command, n)
+	}
+	if n > cap(b.writes) {
+		b.writes = make([]Command, n)
+	}
+	b.writes = b.writes[:max(n, len(b.writes))]
+	return b.writes[:n:n]
+}
