@@ -29,6 +29,9 @@ const Off = "off"
 // minAccessAge leaves room for a few late confirmations, which come every second.
 const minAccessAge = 5 * time.Second
 
+// maxWriteInterval is far below the timeouts of writes and the lifetimes of locks.
+const maxWriteInterval = 50 * time.Millisecond
+
 // Config configures a Router.
 //
 // The daemon derives the fields marked "by memory" from --memory (internal/memory/plans.go). Their
@@ -98,6 +101,9 @@ type Config struct {
 	// store; while they wait longer, further ones for that store are answered
 	// BUSY. Default 250 ms.
 	MaxQueueDelay time.Duration
+	// WriteInterval is how long writes may wait in the router, so that more of them share a message.
+	// Default 0: they leave at once.
+	WriteInterval time.Duration
 	// NoTxnGroups sends each step of a transaction over shards at once, even if many are under way.
 	NoTxnGroups bool
 	// SlowRequest is the threshold of the slow log. Default 1 s; negative disables it.
@@ -200,6 +206,9 @@ func (c Config) validate() error {
 	}
 	if c.DefaultTimeout < time.Millisecond {
 		return fmt.Errorf("--default-timeout is %v: give at least 1ms", c.DefaultTimeout)
+	}
+	if c.WriteInterval < 0 || c.WriteInterval > maxWriteInterval {
+		return fmt.Errorf("--write-interval is %v: give 0 to %v, such as 5ms", c.WriteInterval, maxWriteInterval)
 	}
 	if c.MaxQueueDelay < time.Millisecond {
 		return fmt.Errorf("--max-queue-delay is %v: give at least 1ms", c.MaxQueueDelay)

@@ -50,6 +50,7 @@ func (r *Router) newServer(registry *prometheus.Registry) *server {
 		UnreadResponses:  unread,
 		QueueOf:          queues.of,
 		SlowRequest:      r.config.SlowRequest,
+		WriteInterval:    r.config.WriteInterval,
 		NoTxnGroups:      r.config.NoTxnGroups,
 		Recorder:         r.recorder,
 		Log:              r.config.Log,

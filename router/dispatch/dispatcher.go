@@ -36,6 +36,8 @@ type Config struct {
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration
+	// WriteInterval is the least time between messages with writes. Zero sends each at once.
+	WriteInterval time.Duration
 	// NoTxnGroups sends each step of a transaction at once (X24).
 	NoTxnGroups bool
 	// Recorder gets samples and slow requests. With nil they are not reported.
@@ -58,9 +60,10 @@ type Dispatcher struct {
 	groups      *txnGroups
 	background  background
 
-	admission   admission
-	largeValues largeValueLimiter
-	largeWrites *budget.Window
+	admission     admission
+	largeValues   largeValueLimiter
+	largeWrites   *budget.Window
+	writeInterval *writeInterval
 
 	metrics  *metrics
 	recorder *load.Recorder
@@ -87,11 +90,12 @@ func New(c Config) *Dispatcher {
 			keyWaits: budget.Budget{Max: maxWaitBytes},
 			queueOf:  c.QueueOf,
 		},
-		largeValues: largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
-		largeWrites: budget.NewWindow(writeWindowBytes),
-		metrics:     newMetrics(c.Metrics),
-		recorder:    cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
-		slow:        newSlowLog(c.Log, max(0, c.SlowRequest)),
+		largeValues:   largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
+		largeWrites:   budget.NewWindow(writeWindowBytes),
+		writeInterval: newWriteInterval(c.WriteInterval, c.Stores.Flush),
+		metrics:       newMetrics(c.Metrics),
+		recorder:      cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
+		slow:          newSlowLog(c.Log, max(0, c.SlowRequest)),
 	}
 	d.admission.register(c.Metrics)
 	return d

@@ -37,7 +37,7 @@
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	retries after a split; parts that move         split.go; pinned.go
 //	transactions; their steps; their metrics       txn.go; txn_run.go; txn_metrics.go
-//	which steps leave together                     txn_groups.go
+//	which steps, or writes, leave together         txn_groups.go; writeinterval.go
 //	resolving locks; forgetting commits            txn_background.go
 //	pages of changes, for watches                  feed.go
 //	waiting for a key, for blocking commands       collection_wait.go

@@ -180,10 +180,20 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.LongestValue = f.valueLimit()
 	c.Deadline, c.Owner = f.deadline, f
 	c.Urgent, c.Parked = f.urgent, f.parked
-	if err := f.dispatcher.pool.Send(f.store, table.Addr(f.store), c); err != nil {
+	d := f.dispatcher
+	spaced := d.writeInterval.length > 0 && f.followsWriteInterval()
+	if spaced {
+		c.Delay = d.writeInterval.length
+	}
+	if err := d.pool.Send(f.store, table.Addr(f.store), c); err != nil {
 		f.handleUnsent(err)
+	} else if spaced {
+		d.writeInterval.add()
 	}
 }
+
+// followsWriteInterval includes the pages of watches, which writes make due. Steps have their groups.
+func (f *flight) followsWriteInterval() bool { return f.step == nil && (f.write || f.feed) }
 
 // Settled is called by the stream that carried the attempt.
 func (f *flight) Settled(c *callstream.Call) {

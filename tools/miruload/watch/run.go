@@ -20,9 +20,11 @@ type Config struct {
 	Connections int // over which the watchers are spread
 	// Rate and PrefixRate are the puts per second with a key for each watcher, and with one prefix.
 	Rate, PrefixRate int
-	Window           time.Duration
-	Rounds           int
-	Out              io.Writer // for progress messages
+	// WriteInterval, unless it is zero, adds a cluster whose router has that --write-interval.
+	WriteInterval time.Duration
+	Window        time.Duration
+	Rounds        int
+	Out           io.Writer // for progress messages
 }
 
 const (
@@ -51,9 +53,15 @@ type system struct {
 }
 
 func (c Config) systems() []system {
-	all := []system{{"Miruvor", "miruvor", func(ctx context.Context) (*cluster.Cluster, error) {
-		return cluster.Miruvor(ctx, c.BinDir, fmt.Sprint("--router-flag=--max-watches=", c.Watchers))
-	}}}
+	ours := func(name string, flags ...string) system {
+		flags = append(flags, fmt.Sprint("--router-flag=--max-watches=", c.Watchers))
+		return system{name, "miruvor", func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Miruvor(ctx, c.BinDir, flags...) }}
+	}
+	all := []system{ours("Miruvor")}
+	if c.WriteInterval != 0 {
+		flag := fmt.Sprint("--write-interval=", c.WriteInterval)
+		all = append(all, ours("Miruvor, "+flag, "--router-flag="+flag))
+	}
 	if c.Etcd != "" {
 		all = append(all, system{"etcd", "etcd", func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Etcd(ctx, c.Etcd) }})
 	}

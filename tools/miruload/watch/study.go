@@ -39,7 +39,7 @@ func study(c Config, cells map[cell][]measurement) *result.Study {
 	figures := result.Table{Title: "Watchers", Header: []string{"watchers follow", "system", "events"}, Numbers: 2}
 	ratios := result.Table{
 		Title: "Miruvor as a multiple of etcd", Intro: "The median of the rounds, with the lowest and the highest.",
-		Header: []string{"watchers follow"}, Numbers: 1,
+		Header: []string{"watchers follow", "system"}, Numbers: 2,
 	}
 	for _, col := range columns(c) {
 		figures.Header = append(figures.Header, col.title)
@@ -48,8 +48,10 @@ func study(c Config, cells map[cell][]measurement) *result.Study {
 	for _, sc := range c.scenarios() {
 		for _, s := range c.systems() {
 			figures.Rows = append(figures.Rows, append([]string{sc.name, s.name}, medians(c, cells[cell{sc.name, s.name}])...))
+			if s.target == "miruvor" {
+				ratios.Rows = append(ratios.Rows, append([]string{sc.name, s.name}, compare(c, cells[cell{sc.name, s.name}], cells[cell{sc.name, "etcd"}])...))
+			}
 		}
-		ratios.Rows = append(ratios.Rows, append([]string{sc.name}, compare(c, cells[cell{sc.name, "Miruvor"}], cells[cell{sc.name, "etcd"}])...))
 	}
 	s := &result.Study{Title: "Watches", Tables: []result.Table{figures}, Intro: []string{
 		fmt.Sprintf("%s watchers on %s, all at one router or at etcd's leader. With a key each, there are %s puts of %d B per second. "+

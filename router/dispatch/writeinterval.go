@@ -1,0 +1,54 @@
+package dispatch
+
+import (
+	"sync"
+	"time"
+)
+
+// writeInterval spaces out the messages that carry writes to stores (--write-interval).
+//
+// Under heavy load writes share messages, rounds of Raft and commits by themselves. Under light load
+// each has its own, and costs many times as much. An interval trades latency for that CPU time. A
+// write that follows a quiet interval leaves at once.
+type writeInterval struct {
+	length time.Duration // zero if writes never wait
+	// flush sends the queued writes. It must not block.
+	flush func()
+
+	mu      sync.Mutex
+	timer   *time.Timer
+	running bool // an interval has begun with the last flush
+	queued  bool // a write waits for its end
+}
+
+func newWriteInterval(length time.Duration, flush func()) *writeInterval {
+	w := &writeInterval{length: length, flush: flush}
+	w.timer = time.AfterFunc(time.Hour, w.end)
+	w.timer.Stop()
+	return w
+}
+
+// add follows the queueing of a write.
+func (w *writeInterval) add() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.queued = true
+	if !w.running {
+		w.begin()
+	}
+}
+
+func (w *writeInterval) end() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.running = false
+	if w.queued {
+		w.begin()
+	}
+}
+
+func (w *writeInterval) begin() {
+	w.running, w.queued = true, false
+	w.timer.Reset(w.length)
+	w.flush()
+}

@@ -1,0 +1,27 @@
+package dispatch
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestWritesLeaveOncePerIntervalAndAtOnceAfterAQuietOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, flushes := time.Now(), make(chan int64, 10)
+		w := newWriteInterval(10*time.Millisecond, func() { flushes <- time.Since(began).Milliseconds() })
+		for _, ms := range []time.Duration{0, 3, 9, 12, 45} {
+			time.Sleep(time.Until(began.Add(ms * time.Millisecond)))
+			w.add()
+		}
+		time.Sleep(time.Second)
+		var got []int64
+		for len(flushes) > 0 {
+			got = append(got, <-flushes)
+		}
+		if want := []int64{0, 10, 20, 45}; !slices.Equal(got, want) {
+			t.Errorf("flushes at %v ms, want %v", got, want)
+		}
+	})
+}
