@@ -238,6 +238,36 @@ func TestALargeValueIsSentUnlessItWasReplaced(t *testing.T) {
 	w.want("k=", "k=small")
 }
 
+// F1. These stores serve every page from the history.
+func TestAResumedWatchGetsEveryValueOf32BytesAndTheLastLargerOne(t *testing.T) {
+	h := open(t, 1, router.Config{})
+	token := h.watch(t, &kvpb.WatchRequest{Key: []byte("k")}).token
+	small, replaced, last := strings.Repeat("s", 32), strings.Repeat("r", 33), strings.Repeat("l", 100)
+	for _, value := range []string{small, replaced, last} {
+		h.put(t, "k", value)
+	}
+	w := h.beginWatch(t.Context(), t, &kvpb.WatchRequest{Key: []byte("k"), ResumeToken: token})
+	w.until(func() bool { return len(w.changes) == 3 })
+	if w.changes[0].ValueOmitted || !w.changes[1].ValueOmitted || w.changes[2].ValueOmitted {
+		t.Errorf("changes %v", w.changes)
+	}
+	w.want("k="+small, "k=", "k="+last)
+}
+
+func TestWritesAndWatchesWorkWithAWriteInterval(t *testing.T) {
+	const interval, puts = 10 * time.Millisecond, 5
+	h := open(t, 3, router.Config{WriteInterval: interval})
+	w := h.watch(t, &kvpb.WatchRequest{Key: []byte("k")})
+	began := time.Now()
+	for i := range puts {
+		h.put(t, "k", fmt.Sprint(i))
+	}
+	if took := time.Since(began); took < (puts-2)*interval {
+		t.Errorf("%d puts, one after the other, took only %v", puts, took)
+	}
+	w.want("k=0", "k=1", "k=2", "k=3", "k=4")
+}
+
 func TestBadWatchesAreRefusedWithTheRemedy(t *testing.T) {
 	h := open(t, 2, router.Config{MaxWatches: 3})
 	key := []byte("k")

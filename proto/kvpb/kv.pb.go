@@ -6838,7 +6838,7 @@ type Change struct {
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// Since 1970; 0 means never.
 	ExpiryMs uint64 `protobuf:"varint,5,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
-	// The value had more than 256 bytes and is already replaced or removed. A later change follows.
+	// The value had more than 32 bytes and is already replaced or removed. A later change follows.
 	ValueOmitted bool        `protobuf:"varint,6,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
 	Cause        ChangeCause `protobuf:"varint,7,opt,name=cause,proto3,enum=miruvor.kv.v1.ChangeCause" json:"cause,omitempty"`
 	// The command gave a TTL or a time of expiry.

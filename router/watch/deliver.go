@@ -70,7 +70,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	m.ResumeToken = token
 	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
 	w.stateBegins, w.incomplete = false, w.incomplete && token == nil
-	if err := w.sink.Send(m, charged); err != nil {
+	if err := w.send(m, charged); err != nil {
 		return err
 	}
 	runtime.KeepAlive(reads) // for the watches that send the same values meanwhile
@@ -81,6 +81,13 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 		w.caller.Pace(w.ctx)
 	}
 	return nil
+}
+
+func (w *watch) send(m *kvpb.WatchResponse, charged int) error {
+	if w.member.stream != nil {
+		return w.member.send(m, charged)
+	}
+	return w.sink.Send(m, charged)
 }
 
 // reserve waits for the memory of a message. One large change may go to thousands of watches,

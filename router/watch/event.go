@@ -29,7 +29,7 @@ func newEvent(c *keys.Change, version uint64, keysOnly bool) *event {
 	}}
 	switch {
 	case keysOnly:
-	case c.Length > keys.MaxChangeValue:
+	case c.LacksValue():
 		e.large = &largeValue{length: c.Length}
 	default:
 		e.change.Value = bytes.Clone(c.Value)
@@ -81,7 +81,7 @@ func (e *event) sentBytes() int {
 	return size
 }
 
-// largeValue is a value that the history does not hold (F1). It is read only when a watch is
+// largeValue is a value that a change does not hold (F1). It is read only when a watch is
 // about to send it, so large values that no watch selects never reach the router.
 type largeValue struct {
 	length int

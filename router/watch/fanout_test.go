@@ -15,15 +15,15 @@ import (
 
 // idleMember returns a live watch of all keys, as start leaves it.
 func idleMember(s *shared, cursors []*cursor) *member {
-	m := &member{stream: s}
 	all, _ := selectionOf(&kvpb.WatchRequest{})
-	w := s.hub.newWatch(s.hub.trusted, all, Sink{Budget: s.stream.Budget, Send: m.send}, m)
+	w := s.hub.newWatch(s.hub.trusted, all, Sink{Budget: s.stream.Budget}, s)
 	var ranges []partition.Range
 	for _, c := range cursors {
 		ranges = append(ranges, c.hashes)
 	}
-	w.parts = cut([]*part{{mark: mark{hashes: partition.Whole}, live: true}}, ranges, func(p *part, i int) { p.cursor = cursors[i] })
-	m.watch = w
+	w.parts = cut([]part{{mark: mark{hashes: partition.Whole}, live: true}}, ranges, func(p *part, i int) { p.cursor = cursors[i] })
+	w.cursors = cursors
+	m := &w.member
 	m.park()
 	s.hub.index.add(w, 1<<20)
 	return m
@@ -54,7 +54,7 @@ func BenchmarkFanOut(b *testing.B) {
 		now = now.Add(time.Second / 2)
 		change := keys.Change{Key: []byte{byte(version)}, Value: make([]byte, 100), Length: 100}
 		var changes keys.Page
-		changes.Add(version, keys.AppendChange(nil, &change))
+		changes.Add(version, keys.AppendChange(nil, &change, keys.MaxChangeValue))
 		if d := cursors[partition.Of(change.Key)>>28].distribute(&page{changes: changes.Bytes}); d != nil {
 			b.Fatal(d)
 		}

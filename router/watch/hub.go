@@ -47,6 +47,9 @@ type Hub struct {
 	// passedBytes is the most that a cursor has read since all watches were last sent a token.
 	passedBytes atomic.Int64
 	round       atomic.Uint64 // counts those times
+	tokenTimers tokenTimers
+	// allCursors are those that a watch of all hashes has last been bound to.
+	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
 	cursors map[partition.Range]*cursor
@@ -133,6 +136,15 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
+// share returns the cursors of all hashes as the slice that other watches have, if that is equal.
+func (h *Hub) share(cursors []*cursor) []*cursor {
+	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
+		return *last
+	}
+	h.allCursors.Store(&cursors)
+	return cursors
+}
+
 // unlist makes sure that no further watch acquires the cursor, unless one uses it and it may stay.
 func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	h.mu.Lock()
@@ -142,6 +154,7 @@ func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	}
 	if h.cursors[c.hashes] == c {
 		delete(h.cursors, c.hashes)
+		h.allCursors.Store(nil) // or it would keep the rings in memory
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"slices"
 	"sort"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -20,6 +21,8 @@ type part struct {
 	live   bool
 	// verified: a store has accepted the position. That of a token may be gone or foreign.
 	verified bool
+	// listed: it is in watch.ahead.
+	listed bool
 	// until is the version at which the state is complete. The part does not go live before,
 	// because nothing would tell it when a cursor passes that.
 	until uint64
@@ -40,23 +43,36 @@ func (p *part) reached() position {
 	return p.position
 }
 
+// reviewAhead removes the parts that are not beyond their cursors any more. It needs mu.
+func (w *watch) reviewAhead() {
+	w.ahead = slices.DeleteFunc(w.ahead, func(p *part) bool {
+		p.listed = p.live && p.reached() != *p.cursor.position.Load()
+		return !p.listed
+	})
+}
+
+// noteAhead follows each change that may take a live part beyond its cursor. It needs mu.
+func (w *watch) noteAhead(p *part) {
+	if !p.listed {
+		p.listed = true
+		w.ahead = append(w.ahead, p)
+	}
+}
+
 // cut divides the parts at the bounds of ranges, which cover them. It calls each, with the index of
 // its range, for every new part. No part may be bound.
-func cut(parts []*part, ranges []partition.Range, each func(*part, int)) []*part {
-	// The pieces lie side by side, because each token reads them all.
-	room := make([]part, 0, len(parts)+len(ranges)-1)
-	pieces := make([]*part, 0, cap(room))
+func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
+	pieces := make([]part, 0, len(parts)+len(ranges)-1)
 	at := 0
 	for _, p := range parts {
 		for at < len(ranges) && ranges[at].Last < p.hashes.First {
 			at++
 		}
 		for i := at; i < len(ranges) && overlaps(ranges[i], p.hashes); i++ {
-			room = append(room, *p)
-			piece := &room[len(room)-1]
+			pieces = append(pieces, p)
+			piece := &pieces[len(pieces)-1]
 			piece.hashes = intersection(p.hashes, ranges[i])
 			each(piece, i)
-			pieces = append(pieces, piece)
 		}
 	}
 	return pieces
@@ -64,7 +80,7 @@ func cut(parts []*part, ranges []partition.Range, each func(*part, int)) []*part
 
 // bind gives each part the cursor of its shard, and divides those whose shards have split.
 // prepare, if not nil, first replaces the parts.
-func (w *watch) bind(prepare func([]*part) []*part) *kvpb.ErrorDetail {
+func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	shards, d := w.hub.shards(w.selection.hashes)
 	if d != nil {
 		return d
@@ -83,14 +99,20 @@ func (w *watch) bind(prepare func([]*part) []*part) *kvpb.ErrorDetail {
 	w.parts = cut(w.parts, shards, func(p *part, i int) {
 		p.cursor = cursors[i]
 		p.cursor.users.Add(1)
+		p.listed = false
 	})
 	w.behind, w.unbound = len(w.parts), false
+	w.cursors, w.ahead = nil, slices.Delete(w.ahead, 0, len(w.ahead))
+	if len(w.parts) == len(cursors) && w.selection.hashes == partition.Whole {
+		w.cursors = w.hub.share(cursors)
+	}
 	return nil
 }
 
 // unbind needs mu.
-func (w *watch) unbind(parts []*part) {
-	for _, p := range parts {
+func (w *watch) unbind(parts []part) {
+	for i := range parts {
+		p := &parts[i]
 		if p.cursor == nil {
 			continue
 		}
@@ -111,7 +133,7 @@ func (w *watch) fallBehind(p *part, at position) {
 }
 
 // partsIn returns the parts that have some of the hashes. It needs mu.
-func (w *watch) partsIn(hashes partition.Range) []*part {
+func (w *watch) partsIn(hashes partition.Range) []part {
 	first := sort.Search(len(w.parts), func(i int) bool { return w.parts[i].hashes.Last >= hashes.First })
 	end := first
 	for end < len(w.parts) && w.parts[end].hashes.First <= hashes.Last {
@@ -121,7 +143,7 @@ func (w *watch) partsIn(hashes partition.Range) []*part {
 }
 
 // partAt is partsIn for one hash. Shards are mostly of one size, so it guesses before it searches.
-func (w *watch) partAt(hash partition.Hash) []*part {
+func (w *watch) partAt(hash partition.Hash) []part {
 	if i := uint64(hash) * uint64(len(w.parts)) >> 32; len(w.parts) > 0 && w.parts[i].hashes.Contains(hash) {
 		return w.parts[i : i+1]
 	}
@@ -132,8 +154,9 @@ func (w *watch) partAt(hash partition.Hash) []*part {
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range w.partAt(hash) {
-		switch {
+	parts := w.partAt(hash)
+	for i := range parts {
+		switch p := &parts[i]; {
 		case p.cursor != c || !p.live || at.version <= p.version:
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
@@ -141,6 +164,7 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 			w.notify() // it may have looked for parts that are behind already, and be about to sleep
 		default:
 			p.position = at
+			w.noteAhead(p)
 			w.enqueue(e)
 			w.notify()
 		}
@@ -164,6 +188,9 @@ func (w *watch) goLive(p *part, at *position) (from position, verified, live boo
 	if at != nil && p.cursor != nil && p.verified && p.version >= max(at.version, p.until) {
 		p.live = true
 		w.behind--
+		if p.position != *at {
+			w.noteAhead(p)
+		}
 	}
 	return p.position, p.verified, p.live
 }
@@ -180,9 +207,10 @@ func (w *watch) skipTo(p *part, at position) {
 func (w *watch) leave(c *cursor) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range w.partsIn(c.hashes) {
-		if p.cursor == c {
-			w.unbind([]*part{p})
+	parts := w.partsIn(c.hashes)
+	for i := range parts {
+		if parts[i].cursor == c {
+			w.unbind(parts[i : i+1])
 			w.notify()
 		}
 	}
@@ -214,7 +242,7 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	}
 	w.turn++ // each part comes first in turn
 	for i := range w.parts {
-		p := w.parts[(w.turn+i)%len(w.parts)]
+		p := &w.parts[(w.turn+i)%len(w.parts)]
 		w.mu.Lock()
 		c, live := p.cursor, p.live
 		w.mu.Unlock()

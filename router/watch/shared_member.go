@@ -35,15 +35,14 @@ const (
 )
 
 func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.ErrorDetail) {
-	m := &member{stream: s, id: id, acknowledged: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(s.ctx)
-	m.cancel = cancel
-	w, d := s.hub.open(ctx, r, Sink{Budget: s.stream.Budget, Copies: 1, Send: m.send}, m)
+	w, d := s.hub.open(ctx, r, Sink{Budget: s.stream.Budget, Copies: 1}, s)
 	if d != nil {
 		cancel()
 		return nil, d
 	}
-	m.watch = w
+	m := &w.member
+	m.id, m.cancel, m.acknowledged = id, cancel, make(chan struct{}, 1)
 	return m, nil
 }
 
@@ -115,7 +114,7 @@ func (m *member) end(err error) {
 	m.stream.leave(m)
 }
 
-// send implements Sink.Send.
+// send is the Sink.Send of a member.
 func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	m.inState = (m.inState || r.StateBegins) && !r.StateComplete
 	s := m.stream

@@ -11,8 +11,9 @@ import (
 // when the next turn runs.
 func TestEveryNotificationIsFollowedByATurn(t *testing.T) {
 	s := &shared{work: make(chan struct{}, 1)}
-	m := &member{stream: s}
-	m.watch = &watch{member: m, wake: make(chan struct{}, 1)}
+	w := &watch{wake: make(chan struct{}, 1)}
+	m := &w.member
+	m.stream, m.watch = s, w
 	var notified, seen atomic.Int64
 	var parking sync.WaitGroup
 	runScheduled := func() bool {

@@ -21,7 +21,7 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 		return err
 	}
 	// The cursors also keep the shards recording, however long the state takes.
-	if d := w.bind(func([]*part) []*part { return partsAt(now, true) }); d != nil {
+	if d := w.bind(func([]part) []part { return partsAt(now, true) }); d != nil {
 		return kvpb.Error(d)
 	}
 	if !r.WithState {
@@ -32,10 +32,10 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 	return w.sendState(now)
 }
 
-func partsAt(marks []mark, verified bool) []*part {
-	parts := make([]*part, len(marks))
+func partsAt(marks []mark, verified bool) []part {
+	parts := make([]part, len(marks))
 	for i, m := range marks {
-		parts[i] = &part{mark: m, verified: verified}
+		parts[i] = part{mark: m, verified: verified}
 	}
 	return parts
 }
@@ -50,7 +50,7 @@ func (w *watch) resume(token []byte) error {
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	if d := w.bind(func([]*part) []*part { return partsAt(marks, false) }); d != nil {
+	if d := w.bind(func([]part) []part { return partsAt(marks, false) }); d != nil {
 		return kvpb.Error(d)
 	}
 	if err := w.verify(); err != nil {
@@ -68,7 +68,7 @@ func (w *watch) verify() error {
 			return kvpb.Error(d)
 		}
 		w.mu.Lock()
-		err, verified := w.err, !slices.ContainsFunc(w.parts, func(p *part) bool { return !p.verified })
+		err, verified := w.err, !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified })
 		w.mu.Unlock()
 		if err != nil || verified {
 			return err
@@ -144,7 +144,7 @@ func (w *watch) sendState(first []mark) error {
 	for i := range second {
 		ranges[i] = second[i].hashes
 	}
-	d := w.bind(func(parts []*part) []*part {
+	d := w.bind(func(parts []part) []part {
 		return cut(parts, ranges, func(p *part, i int) { p.until = second[i].version })
 	})
 	if d != nil {

@@ -33,13 +33,18 @@ type watch struct {
 	selection selection
 	keysOnly  bool
 	wake      chan struct{}
-	member    *member // nil unless it is on a shared stream
-	slot      int     // in its list of the index, which guards it
+	slot      int // in its list of the index, which guards it
+	// member is unused unless the watch is on a shared stream. It and the parts are values, because each
+	// pointer that a change follows to thousands of watches is a cache miss for each.
+	member member
 
 	mu          sync.Mutex
-	parts       []*part // ascending; only the watch's goroutine replaces them
-	behind      int     // parts that are not live
-	unbound     bool    // some part has no cursor
+	parts       []part    // ascending; only the watch's goroutine replaces them
+	cursors     []*cursor // those of parts, if each has the hashes of its cursor; shared with other watches
+	behind      int       // parts that are not live
+	ahead       []*part   // includes all live parts that are beyond their cursors
+	aheadRoom   [2]*part
+	unbound     bool // some part has no cursor
 	queue       []*event
 	firstRoom   [2]*event // of queue and spare, which mostly have one event
 	queuedBytes int
@@ -61,8 +66,7 @@ type watch struct {
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
 	lastToken               time.Time
-	tokenTimer              *time.Timer // runs while changes were sent after the last token
-	tokenTimerRuns          bool
+	tokenTimer              *tokenTimer // nil unless changes were sent after the last token
 }
 
 const (
@@ -90,13 +94,13 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 	return w.close(err)
 }
 
-// open admits a watch, which must be closed. It does not wait.
-func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, m *member) (*watch, *kvpb.ErrorDetail) {
+// open admits a watch, which must be closed. It does not wait. On a stream, sink needs no Send.
+func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
 	selected, d := selectionOf(r)
 	if d != nil {
 		return nil, d
 	}
-	w := h.newWatch(ctx, selected, sink, m)
+	w := h.newWatch(ctx, selected, sink, stream)
 	w.keysOnly = r.KeysOnly
 	if d := w.admit(r); d != nil {
 		return nil, d
@@ -105,12 +109,14 @@ func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, m *memb
 	return w, nil
 }
 
-func (h *Hub) newWatch(ctx context.Context, selected selection, sink Sink, m *member) *watch {
+func (h *Hub) newWatch(ctx context.Context, selected selection, sink Sink, stream *shared) *watch {
 	w := &watch{
-		hub: h, selection: selected, wake: make(chan struct{}, 1), member: m, tokenDue: true,
+		hub: h, selection: selected, wake: make(chan struct{}, 1), tokenDue: true,
 		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
 	}
 	w.queue, w.spare = w.firstRoom[:0:1], w.firstRoom[1:1]
+	w.ahead = w.aheadRoom[:0]
+	w.member.stream, w.member.watch = stream, w
 	w.reading = w.caller.Reading("watch", selected.span)
 	return w
 }
@@ -150,9 +156,7 @@ func (w *watch) close(err error) error {
 	w.hub.metrics.end(err)
 	w.releaseQuota()
 	w.hub.index.remove(w)
-	if w.tokenTimer != nil {
-		w.tokenTimer.Stop()
-	}
+	w.tokenTimer.stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unbind(w.parts)
@@ -198,6 +202,7 @@ func (w *watch) take(now time.Time) delivery {
 	}
 	due.events = w.queue
 	w.queue, w.queuedBytes = w.spare, 0
+	w.reviewAhead()
 	if w.wantsToken(len(due.events) > 0, now) {
 		due.token = w.token()
 		w.tokenDue = false
@@ -238,7 +243,7 @@ func (w *watch) deliver(due delivery) error {
 // wantsToken needs mu.
 func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	if w.incomplete {
-		return !slices.ContainsFunc(w.parts, func(p *part) bool { return p.version < p.until })
+		return !slices.ContainsFunc(w.parts, func(p part) bool { return p.version < p.until })
 	}
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
@@ -254,11 +259,24 @@ var (
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
 	b := beginToken(*buffer, w.cluster, w.checksum, len(w.parts))
-	for _, p := range w.parts {
-		b = appendMark(b, mark{p.hashes, p.reached()})
-	}
-	*buffer = endToken(b)
+	*buffer = endToken(w.appendMarks(b))
 	return buffer
+}
+
+// appendMarks reads the parts only if it must. The cursors are in the CPU's cache, whereas the parts of
+// thousands of watches are not. It needs mu.
+func (w *watch) appendMarks(b []byte) []byte {
+	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
+		for i := range w.parts {
+			p := &w.parts[i]
+			b = appendMark(b, mark{p.hashes, p.reached()})
+		}
+		return b
+	}
+	for _, c := range w.cursors {
+		b = appendMark(b, mark{c.hashes, *c.position.Load()})
+	}
+	return b
 }
 
 // scheduleToken makes sure that a token follows the changes just sent, unless they had one.
@@ -266,15 +284,11 @@ func (w *watch) scheduleToken(hadToken bool, now time.Time) {
 	switch {
 	case hadToken:
 		w.lastToken = now
-		if w.tokenTimerRuns {
-			w.tokenTimer.Stop()
-		}
+		w.tokenTimer.stop()
+		w.tokenTimer = nil
 	case w.tokenTimer == nil:
-		w.tokenTimer = time.AfterFunc(tokenWithin, w.requestToken)
-	case !w.tokenTimerRuns:
-		w.tokenTimer.Reset(tokenWithin)
+		w.tokenTimer = w.hub.tokenTimers.start(w, now)
 	}
-	w.tokenTimerRuns = !hadToken
 }
 
 func (w *watch) requestToken() {
@@ -302,7 +316,7 @@ func (w *watch) failure() error {
 
 // notify asks for another turn.
 func (w *watch) notify() {
-	if w.member != nil && w.member.wake() {
+	if w.member.stream != nil && w.member.wake() {
 		return
 	}
 	select {

@@ -69,7 +69,7 @@ func (h *History) TrimLimit() uint64 {
 const (
 	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
 	// the tail for almost every entry, so a larger one would cost it more than followers save.
-	fullTailBytes = 512
+	fullTailBytes = 256
 	// maxRecordBytes is the size at which a record ends within an entry.
 	maxRecordBytes = 64 << 10
 )
@@ -90,10 +90,10 @@ func (m *Machine) record(writes []write) {
 		}
 		limit = maxRecordBytes
 		version++
-		before := len(f.tail.changes)
-		f.add(&writes[i], version, m.state.Time)
+		change := writes[i].change()
+		f.add(&change, version, m.state.Time)
 		if leads {
-			f.recent.add(f.tail.changes[before:], version)
+			f.recent.add(&change, version)
 		}
 	}
 }
@@ -103,17 +103,21 @@ func (f *feed) beginRecord(first uint64) {
 		f.closed = f.tail.appendTo(f.closed)
 		f.closedEnds = append(f.closedEnds, len(f.closed))
 	}
-	f.tail = historyRecord{first: first, changes: reuse(f.tail.changes, 4*fullTailBytes)}
+	f.tail = historyRecord{first: first, changes: reuse(f.tail.changes, 8*fullTailBytes)}
 	f.Next++
 }
 
-func (f *feed) add(w *write, version, time uint64) {
-	before := len(f.tail.changes)
-	f.tail.changes = keys.AppendChange(f.tail.changes, &keys.Change{
+func (w *write) change() keys.Change {
+	return keys.Change{
 		Type: w.record.Type, Op: w.cause.op,
 		Key: w.key, Value: w.record.Value, Length: len(w.record.Value) + int(w.droppedBytes), Expiry: w.record.Expiry,
 		Cause: uint8(w.cause.kind), Deleted: w.deleted, ExpiryGiven: w.cause.expiryGiven,
-	})
+	}
+}
+
+func (f *feed) add(c *keys.Change, version, time uint64) {
+	before := len(f.tail.changes)
+	f.tail.changes = keys.AppendChange(f.tail.changes, c, keys.MaxStoredValue)
 	f.recordedBytes += uint64(len(f.tail.changes) - before)
 	f.Version = version
 	f.tail.last, f.tail.time, f.tail.recordedBytes = version, time, f.recordedBytes
@@ -206,7 +210,7 @@ func (m *Machine) flushFeed(b engine.Batch) {
 	if f.boundsChanged {
 		b.Put(space, keys.HistoryBounds, f.encodeBounds())
 	}
-	f.closed = reuse(f.closed, 16*fullTailBytes)
+	f.closed = reuse(f.closed, 32*fullTailBytes)
 	f.closedEnds = f.closedEnds[:0]
 	f.trimmed = 0
 	f.tailChanged, f.boundsChanged = false, false

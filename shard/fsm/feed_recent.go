@@ -9,7 +9,7 @@ import (
 const recentBytes = 8 << 10
 
 // recent is a leader's copy of its newest changes. Routers that keep up ask for no others, so
-// their pages need neither the engine nor a reader.
+// their pages need neither the engine nor a reader. It holds larger values than the history does.
 //
 // The versions are consecutive from the start of older to the end of newer. A buffer is only
 // appended to and never reused, so a copy of recent stays valid while the machine goes on.
@@ -17,16 +17,19 @@ type recent struct {
 	older, newer historyRecord
 }
 
-// add appends an encoded change.
-func (r *recent) add(change []byte, version uint64) {
+// maxChangeHead bounds an encoded change without its key and value.
+const maxChangeHead = 32
+
+// add appends a change.
+func (r *recent) add(c *keys.Change, version uint64) {
 	if r.newer.last != version-1 {
 		*r = recent{}
 	}
-	if len(r.newer.changes)+len(change) > cap(r.newer.changes) {
+	if len(r.newer.changes)+maxChangeHead+len(c.Key)+min(c.Length, keys.MaxChangeValue) > cap(r.newer.changes) {
 		r.older = r.newer
 		r.newer = historyRecord{first: version, changes: make([]byte, 0, recentBytes)}
 	}
-	r.newer.changes = append(r.newer.changes, change...)
+	r.newer.changes = keys.AppendChange(r.newer.changes, c, keys.MaxChangeValue)
 	r.newer.last = version
 }
 

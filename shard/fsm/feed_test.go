@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -108,7 +109,7 @@ func TestTheChangesAddUpToTheRecords(t *testing.T) {
 			for _, key := range []string{"a", "b", "c"} {
 				stored, exists, _ := h.view.Get(keys.AppendData(nil, []byte(key)))
 				r, _ := keys.ParseRecord(stored)
-				if value, ok := replayed[key]; ok != exists || len(r.Value) <= 256 && value != string(r.Value) {
+				if value, ok := replayed[key]; ok != exists || len(r.Value) <= keys.MaxStoredValue && value != string(r.Value) {
 					t.Fatalf("seed %d: %s is %q (%v), and the changes give %q (%v)", seed, key, r.Value, exists, value, ok)
 				}
 			}
@@ -120,14 +121,14 @@ func TestAValueThatItsEntryReplacesIsRecorded(t *testing.T) {
 	h := recordingHarness(t)
 	start := h.machine.state.Version()
 	grow := command.Command{Kind: command.Append, Key: []byte("k"), Value: make([]byte, largeValueBytes)}
-	h.do(putOf("k", 100), grow, grow, putOf("k", 1))
+	h.do(putOf("k", 32), grow, grow, putOf("k", 33))
 	h.commit()
 	changes, _ := h.changesAfter(h.machine.feed.History, start)
 	var got string
 	for _, c := range changes {
 		got += fmt.Sprintf("%d/%d ", len(c.Value), c.Length)
 	}
-	if want := "100/100 0/65636 0/131172 1/1 "; got != want {
+	if want := "32/32 0/65568 0/131104 0/33 "; got != want {
 		t.Errorf("values and lengths %s, want %s", got, want)
 	}
 }
@@ -137,7 +138,7 @@ func TestAPageReportsATrimmedChange(t *testing.T) {
 	h := recordingHarness(t)
 	start := h.machine.state.Version()
 	for range 100 {
-		h.do(putOf("k", 200))
+		h.do(putOf(strings.Repeat("k", 200), 1))
 		h.now += 10
 	}
 	h.commit()

@@ -24,7 +24,7 @@ func TestAHeadKeepsItsTypeAndID(t *testing.T) {
 // The bytes belong to level 7.
 func TestTheChangeOfACollectionHasItsTypeAndOpAndNoValue(t *testing.T) {
 	c := Change{Key: []byte("k"), Value: []byte("head"), Length: 4, Cause: 28, Type: collection.List, Op: collection.RPush}
-	if got := AppendChange(nil, &c); string(got) != "\x1c\x08\x04\x51\x01k" {
+	if got := AppendChange(nil, &c, MaxStoredValue); string(got) != "\x1c\x08\x04\x51\x01k" {
 		t.Errorf("it is encoded as %q", got)
 	}
 }

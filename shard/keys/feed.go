@@ -7,15 +7,20 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// MaxChangeValue is the largest value that a Change holds, in bytes. It belongs to the feature
-// level. Larger values are read when their change is delivered, so they cost the history no more
-// than small ones (F1).
-const MaxChangeValue = 256
+// The largest values that a Change holds, in bytes. A router reads a larger one when it delivers
+// the change (F1).
+const (
+	// MaxStoredValue holds in the history, and belongs to the feature level. Every replica writes the
+	// history to disk, so values of 100 B would make each put cost a fifth more (F13).
+	MaxStoredValue = 32
+	// MaxChangeValue holds in a leader's memory, from which routers get the newest changes.
+	MaxChangeValue = 256
+)
 
 // Change is one write of one key in a shard's history.
 type Change struct {
 	Key []byte
-	// Value is nil if Length is above MaxChangeValue.
+	// Value is nil if the change does not hold it. Length is set either way.
 	Value  []byte
 	Length int
 	Expiry uint64
@@ -29,25 +34,33 @@ type Change struct {
 	Op   collection.Code
 }
 
+// LacksValue reports whether the change has put a string that it does not hold.
+func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
+
 // A change is encoded as follows. Integers are unsigned varints. Its version follows from its place.
 //
 //	cause u8, flags u8
 //	type u8 and op u8, if flagged
 //	length, key
 //	expiry, if flagged
-//	for a string that is not deleted: the value's length, and the value unless it is large
+//	for a string that is not deleted: the value's length, and the value unless that is
+//	above MaxChangeValue or flagged as left out
 const (
 	changeDeleted = 1 << iota
 	changeExpires
 	changeExpiryGiven
 	changeOfCollection
+	changeLeavesOutValue
 )
 
 var errShortChange = errors.New("a change ends early")
 
-// AppendChange encodes a change.
-func AppendChange(b []byte, c *Change) []byte {
+// AppendChange encodes a change, with its value if that has at most maxValue bytes.
+func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	var flags byte
+	if c.Type == collection.String && maxValue < c.Length && c.Length <= MaxChangeValue {
+		flags |= changeLeavesOutValue
+	}
 	if c.Deleted {
 		flags |= changeDeleted
 	}
@@ -71,7 +84,7 @@ func AppendChange(b []byte, c *Change) []byte {
 		return b
 	}
 	b = binary.AppendUvarint(b, uint64(c.Length))
-	if c.Length > MaxChangeValue {
+	if c.Length > min(maxValue, MaxChangeValue) {
 		return b
 	}
 	return append(b, c.Value...)
@@ -108,7 +121,7 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	length, b, ok = cutUvarint(b)
 	c.Length = int(uint32(length))
 	switch {
-	case ok && c.Length > MaxChangeValue:
+	case ok && (c.Length > MaxChangeValue || flags&changeLeavesOutValue != 0):
 		return b, nil
 	case !ok || c.Length > len(b):
 		return nil, errShortChange

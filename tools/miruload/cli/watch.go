@@ -42,6 +42,7 @@ repeated or out of order.`,
 	s.IntVar(&c.Connections, "connections", 100, "clients over which the watchers are spread")
 	s.IntVar(&c.Rate, "rate", 2000, "puts per second when each watcher has its own key")
 	s.IntVar(&c.PrefixRate, "prefix-rate", 2, "puts per second when all watchers follow one prefix")
+	s.DurationVar(&c.WriteInterval, "write-interval", 5*time.Millisecond, "also measure a router with this --write-interval; 0 leaves it out")
 	s.DurationVar(&c.Window, "window", 5*time.Second, "time of each measurement")
 	s.IntVar(&c.Rounds, "rounds", 2, "measurements of each system and scenario")
 	return cmd
@@ -52,9 +53,9 @@ func newRecording() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recording",
 		Short: "Measure what a put costs more while shards record changes for watches",
-		Long: `Starts three equal clusters, and a watch on one of them. They take short turns
-under puts. Shows the CPU per put with the watch and without, for stores and
-router, and the difference of the two clusters without a watch as the noise.`,
+		Long: `Starts four equal clusters, which take short turns under puts. Two record their
+changes, one of them for a watch. Shows the CPU per put of stores and router,
+and the difference of the two clusters that do not record as the noise.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
@@ -65,7 +66,7 @@ router, and the difference of the two clusters without a watch as the noise.`,
 	s.IntSliceVar(&c.ValueBytes, "value-sizes", []int{4096, 1024, 100}, "size of the values in `bytes`; repeat it to measure several, in that order")
 	s.IntSliceVar(&c.Callers, "callers", []int{64, 256}, "numbers of concurrent clients")
 	s.IntVar(&c.Keys, "keys", 20_000, "keys that are written")
-	s.DurationVar(&c.Turn, "turn", 800*time.Millisecond, "time of load on one cluster in one round")
-	s.IntVar(&c.Rounds, "rounds", 12, "rounds for each size and number of callers")
+	s.DurationVar(&c.Turn, "turn", 200*time.Millisecond, "time of load on one cluster in one round")
+	s.IntVar(&c.Rounds, "rounds", 48, "rounds for each size and number of callers")
 	return cmd
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
 // Miruvor starts a placement driver, three stores and a router with default
@@ -65,7 +66,7 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 }
 
 // Router holds the addresses of a router that was added.
-type Router struct{ Redis, Metrics string }
+type Router struct{ GRPC, Redis, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
 func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {
@@ -73,12 +74,12 @@ func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string)
 	if err != nil {
 		return Router{}, err
 	}
-	ports, err := listen.FreePorts(2)
+	ports, err := listen.FreePorts(3)
 	if err != nil {
 		return Router{}, err
 	}
-	r := Router{Redis: fmt.Sprint("127.0.0.1:", ports[0]), Metrics: fmt.Sprint("127.0.0.1:", ports[1])}
-	flags = append([]string{"--pd=" + ready.PD[0].Addr, "--redis-addr=" + r.Redis, "--addr=127.0.0.1:0", "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
+	r := Router{Redis: fmt.Sprint("127.0.0.1:", ports[0]), Metrics: fmt.Sprint("127.0.0.1:", ports[1]), GRPC: fmt.Sprint("127.0.0.1:", ports[2])}
+	flags = append([]string{"--pd=" + ready.PD[0].Addr, "--redis-addr=" + r.Redis, "--addr=" + r.GRPC, "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
 	if err := c.started("router", fmt.Sprint("router-", ports[0]), filepath.Join(binDir, "miruvor-router"), flags...); err != nil {
 		return Router{}, err
 	}
@@ -90,4 +91,17 @@ func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string)
 		}
 		return client.Ping(ctx).Err()
 	})
+}
+
+// WithRouter runs another router while use runs.
+func (c *Cluster) WithRouter(ctx context.Context, binDir string, use func(Router) error) error {
+	r, err := c.AddRouter(ctx, binDir)
+	if err != nil {
+		return err
+	}
+	err = use(r)
+	last := len(c.children) - 1
+	proc.Stop(context.Background(), c.grace, c.children[last].Running())
+	c.children, c.Processes = c.children[:last], c.Processes[:len(c.Processes)-1]
+	return err
 }

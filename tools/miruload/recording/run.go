@@ -1,9 +1,10 @@
 // Package recording measures what a put costs more while its shard records changes for watches.
 //
-// Shards stop recording only after --feed-retain, so one cluster cannot alternate quickly. Three
-// equal clusters run side by side instead, and take short turns under load: one with a watch on
-// keys that are never written, one without, and another without as the control. A cluster is
-// charged for the whole round, so that trims and compactions count even outside its turn.
+// Shards stop recording only after --feed-retain, so one cluster cannot alternate quickly. Four
+// equal clusters run side by side instead, and take short turns under load: one that does not record,
+// another such as the control, one that only records, and one with a watch on keys that are never
+// written. A cluster is charged for the whole round, so that trims and compactions count even
+// outside its turn.
 package recording
 
 import (
@@ -48,12 +49,13 @@ func (c Config) validate() error {
 const (
 	plain = iota
 	recording
+	watched
 	control
 	roles
 )
 
 // orders lets each cluster follow each other one equally often.
-var orders = [][roles]int{{0, 1, 2}, {1, 2, 0}, {2, 0, 1}, {0, 2, 1}, {2, 1, 0}, {1, 0, 2}}
+var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
 
 // cost is the CPU time per put in microseconds, by the kind of server and as result.Total.
 type cost map[string]float64
@@ -79,15 +81,21 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		defer s.stop()
 		sides[role] = s
 	}
-	if err := sides[recording].watch(); err != nil {
+	if err := sides[watched].watch(); err != nil {
 		return nil, err
 	}
+	recorder := unwatched{cluster: sides[recording].cluster, binDir: c.BinDir}
 	var cells []cell
 	for _, size := range c.ValueBytes {
 		for _, callers := range c.Callers {
 			fmt.Fprintf(c.Out, "%d B, %d callers\n", size, callers)
 			one := cell{valueBytes: size, callers: callers}
 			for n := range 1 + c.Rounds {
+				if time.Since(recorder.renewed) > renewEvery {
+					if err := recorder.renew(ctx); err != nil {
+						return nil, err
+					}
+				}
 				costs, err := runRound(ctx, c, sides, one, orders[n%len(orders)])
 				if err != nil {
 					return nil, err
@@ -98,7 +106,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 			cells = append(cells, one)
 		}
 	}
-	if err := sides[recording].checkWatch(ctx); err != nil {
+	if err := errors.Join(sides[watched].checkWatch(ctx), recorder.renew(ctx)); err != nil {
 		return nil, err
 	}
 	s := study(c, cells)

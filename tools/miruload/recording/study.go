@@ -14,18 +14,18 @@ var parts = []struct{ title, kind string }{{"All servers", result.Total}, {"Stor
 
 func study(c Config, cells []cell) *result.Study {
 	s := &result.Study{Title: "CPU per put while shards record their changes", Intro: []string{
-		fmt.Sprintf("Three equal clusters take turns of %v under puts of %s random keys, for %s in each row. One has a watch on other keys: "+
-			"its shards record every change, and its router fetches them. The control has no watch, so its ratio shows the noise.",
+		fmt.Sprintf("Four equal clusters take turns of %v under puts of %s random keys, for %s in each row. The shards of two record every change. "+
+			"One of these has a watch on other keys, so its router also fetches the changes. The control does not record, so its ratio shows the noise.",
 			c.Turn, report.Count(float64(c.Keys)), plural.Of(c.Rounds, "round")),
-		"Ratios are to the first cluster without a watch: the median of the rounds, with the lowest and the highest. " +
+		"Ratios are to the first cluster, which does not record: the median of the rounds, with the lowest and the highest. " +
 			"The stores keep changes for " + feedRetain + ", so rows that are measured before that time has passed include no trimming.",
 	}}
 	for _, part := range parts {
-		table := result.Table{Title: part.title, Header: []string{"value", "callers", "no watch", "recording", "ratio", "ratio of the control"}}
+		table := result.Table{Title: part.title, Header: []string{"value", "callers", "not recording", "recording", "ratio", "ratio with a watch", "ratio of the control"}}
 		for _, one := range cells {
 			table.Rows = append(table.Rows, []string{
 				report.Bytes(int64(one.valueBytes)), strconv.Itoa(one.callers),
-				one.mean(plain, part.kind), one.mean(recording, part.kind), one.ratio(recording, part.kind), one.ratio(control, part.kind),
+				one.mean(plain, part.kind), one.mean(recording, part.kind), one.ratio(recording, part.kind), one.ratio(watched, part.kind), one.ratio(control, part.kind),
 			})
 		}
 		s.Tables = append(s.Tables, table)

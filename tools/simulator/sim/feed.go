@@ -163,7 +163,7 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		}
 		want := h.at(due)
 		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
-		if change.Length > keys.MaxChangeValue && change.Length == len(want.value) {
+		if change.LacksValue() && change.Length > keys.MaxStoredValue && change.Length == len(want.value) {
 			got.value = want.value // a router would read it
 		}
 		if change.Type == want.typ && got.value == want.shownValue() {

@@ -1,0 +1,62 @@
+package watch
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// tokenTimers asks watches for a token once tokenWithin has passed.
+//
+// One change may start the timers of thousands of watches, and the next one stops them all. A timer of
+// Go for each would take a tenth of their CPU time, so those that start together share one.
+type tokenTimers struct {
+	mu     sync.Mutex
+	newest *sharedTimer
+}
+
+// sharedTimer serves the watches that started within timerSpread of the first.
+type sharedTimer struct {
+	began   time.Time
+	used    int // guarded by tokenTimers.mu
+	watches [64]tokenTimer
+}
+
+// timerSpread is how early a token may be asked for. That leaves it after tokenEvery.
+const timerSpread = 100 * time.Millisecond
+
+// tokenTimer is the place of one watch.
+type tokenTimer struct{ watch atomic.Pointer[watch] }
+
+func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.newest
+	if s == nil || s.used == len(s.watches) || now.Sub(s.began) > timerSpread {
+		s = &sharedTimer{began: now}
+		t.newest = s
+		time.AfterFunc(tokenWithin, func() { t.fire(s) })
+	}
+	timer := &s.watches[s.used]
+	s.used++
+	timer.watch.Store(w)
+	return timer
+}
+
+func (t *tokenTimers) fire(s *sharedTimer) {
+	t.mu.Lock()
+	s.used = len(s.watches) // a caller of start may have been held up since it read the time
+	t.mu.Unlock()
+	for i := range s.watches {
+		if w := s.watches[i].watch.Swap(nil); w != nil {
+			w.requestToken()
+		}
+	}
+}
+
+// stop may be called on nil.
+func (t *tokenTimer) stop() {
+	if t != nil {
+		t.watch.Store(nil)
+	}
+}
