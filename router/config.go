@@ -29,8 +29,8 @@ const Off = "off"
 // minAccessAge leaves room for a few late confirmations, which come every second.
 const minAccessAge = 5 * time.Second
 
-// maxWriteInterval is far below the timeouts of writes and the lifetimes of locks.
-const maxWriteInterval = 50 * time.Millisecond
+// maxWriteInterval also spaces the pages of watches, which must not fall behind their leaders' memory (F6).
+const maxWriteInterval = 20 * time.Millisecond
 
 // Config configures a Router.
 //

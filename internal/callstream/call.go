@@ -37,7 +37,7 @@ type Call struct {
 	// takes no slot from other calls. The caller bounds such calls.
 	Parked bool
 	// Delay, if positive, leaves the call in the queue until Flush or the next call without one. The caller
-	// must flush within that time.
+	// must flush within that time. A call with a near deadline leaves at once.
 	Delay time.Duration
 
 	// Set before Settled.

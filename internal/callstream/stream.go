@@ -77,7 +77,10 @@ func (s *Stream) Send(c *Call) error {
 	if left <= 0 {
 		return ErrDeadline
 	}
-	c.Request.TimeoutMs = timeout(left)
+	if left < 4*c.Delay {
+		c.Delay = 0 // it needs its time
+	}
+	c.Request.TimeoutMs = timeout(left - c.Delay)
 	c.bytes = c.Request.SizeVT()
 	if c.bytes > maxCallBytes {
 		return ErrTooLarge // sending it would break the wire for all calls

@@ -88,6 +88,14 @@ func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
 		}
 		delay("flushed")
 		s.Flush()
+		if ms := wire.receive(t, 1)[0].TimeoutMs; ms >= 59_000 {
+			t.Errorf("the server is told %d ms, although a second of the minute has passed", ms)
+		}
+		hurried := newCall("hurried", 2*time.Second)
+		hurried.Delay = time.Second
+		if err := s.Send(&hurried.Call); err != nil {
+			t.Fatal(err)
+		}
 		wire.receive(t, 1)
 		delay("first")
 		send(t, s, "second")

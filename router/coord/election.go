@@ -49,8 +49,8 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 }
 
 // Observe yields the present leader and then each change, until ctx ends. Between two leaders it
-// may yield the zero value. It outlasts outages, and may skip the terms that ended during one. An
-// error ends the iteration.
+// may yield the zero value. It outlasts outages, and may skip a term that has ended before the
+// watch has caught up with it. An error ends the iteration.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		if e.key == "" { // that would watch all keys

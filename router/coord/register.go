@@ -79,7 +79,8 @@ func awaitRemoval(ctx context.Context, kv *client.Client, key []byte) error {
 // Members yields the keys with a prefix and their values, at first and after each change, until
 // ctx ends. Renewals are no changes. Each map is the caller's, but its values must not be modified.
 //
-// It outlasts outages, during which the last map stays the newest. An error ends the iteration.
+// It outlasts outages, during which the last map stays the newest. While it catches up, a new value
+// above 32 bytes may show only with its renewal. An error ends the iteration.
 func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
 	return states(ctx, kv, client.Watch{Prefix: []byte(prefix)})
 }

@@ -65,7 +65,7 @@ func (g *txnGroups) join(former groupID) groupID {
 	g.waiting++
 	if g.isDue() {
 		g.send()
-	} else if g.waiting == 1 {
+	} else if g.waiting == 1 && former != joined {
 		g.timer.Reset(g.maxDelay)
 	}
 	return joined

@@ -88,6 +88,7 @@ func TestUnansweredStepsDelayOnlyOneGroupAndAtMost5ms(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 100)
 		first := s.groups.join(0)
 		time.Sleep(4 * time.Millisecond)
+		first = s.groups.join(first) // its step has left with another request, and is answered
 		second := s.groups.join(0)
 		s.expectFlushes(0, "after 4 ms")
 		time.Sleep(time.Millisecond)

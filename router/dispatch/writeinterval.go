@@ -9,7 +9,8 @@ import (
 //
 // Under heavy load writes share messages, rounds of Raft and commits by themselves. Under light load
 // each has its own, and costs many times as much. An interval trades latency for that CPU time. A
-// write that follows a quiet interval leaves at once.
+// write that follows a quiet interval leaves at once, and any other request takes the waiting writes
+// for its store along. Retries of writes and requests for the pages of watches wait in the same way.
 type writeInterval struct {
 	length time.Duration // zero if writes never wait
 	// flush sends the queued writes. It must not block.

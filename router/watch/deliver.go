@@ -112,17 +112,22 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 	return bytes, nil
 }
 
-// fill adds the changes of the events to a message. It reads their large values, all at once.
+// fill adds the changes of the events to a message. It reads the values that they lack, all at once.
 func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
 	var reads []*valueRead
+	var deadline time.Time // of them all, however long they wait for their turns
 	for _, e := range events {
-		if e.large != nil {
-			reads = append(reads, w.hub.readValue(e))
+		if e.unread == 0 {
+			continue
 		}
+		if reads == nil {
+			deadline = time.Now().Add(w.hub.config.Timeout)
+		}
+		reads = append(reads, w.hub.readValue(e, deadline))
 	}
 	next := reads
 	for _, e := range events {
-		if e.large == nil {
+		if e.unread == 0 {
 			m.Changes = append(m.Changes, &e.change)
 			continue
 		}

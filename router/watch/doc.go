@@ -15,7 +15,7 @@
 //	which keys a request selects                  selection.go
 //	how a watch begins; its state                 start.go
 //	queues; catching up; when a token is sent     watch.go, parts.go
-//	messages, their memory; large values          deliver.go; event.go
+//	messages, their memory; reading values        deliver.go; values.go
 //	following a shard; the pages that are kept    cursor.go; ring.go
 //	how often a cursor asks for a page            pace.go
 //	many watches on one stream                    shared.go, shared_member.go, shared_batch.go

@@ -24,7 +24,7 @@ type Config struct {
 	// Scan passes the records of a range to send, for the caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int
-	// RingBytes bounds the pages that all cursors keep.
+	// RingBytes bounds the pages that all cursors keep, and the values that were read for them.
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.
 	Timeout time.Duration
@@ -40,6 +40,7 @@ type Config struct {
 type Hub struct {
 	config  Config
 	index   *index
+	values  *values
 	metrics metrics
 	// trusted is the context of the hub's own requests. running also ends when the hub stops.
 	trusted, running context.Context
@@ -71,6 +72,7 @@ const (
 // NewHub returns a hub and registers its metrics. Run must follow.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
+	h.values = newValues(c.RingBytes / valuesShare)
 	h.running, h.stop = context.WithCancel(h.trusted)
 	h.metrics = newMetrics(c.Metrics, h)
 	return h
@@ -180,13 +182,16 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
+// valuesShare divides Config.RingBytes for Hub.values.
+const valuesShare = 4
+
 // ringShare is the memory of the live pages of one cursor, and again of its older ones.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {
 		return 0
 	}
-	return h.config.RingBytes / 2 / len(table.Routes())
+	return (h.config.RingBytes - h.config.RingBytes/valuesShare) / 2 / len(table.Routes())
 }
 
 func (h *Hub) ringBytes() float64 {

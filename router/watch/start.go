@@ -164,7 +164,7 @@ func (w *watch) stateEvent(r *kvpb.Record) *event {
 		Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type,
 	}}
 	if w.selection.exact && len(r.Value) > freeMessageBytes {
-		e.large = &largeValue{length: len(r.Value)}
+		e.unread = len(r.Value)
 		e.change.Value, r.Value = nil, nil
 	}
 	return e

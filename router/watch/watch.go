@@ -217,7 +217,7 @@ func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.behind > 0 || w.queuedBytes > freeMessageBytes || slices.ContainsFunc(w.queue, func(e *event) bool { return e.large != nil }) {
+	if w.behind > 0 || w.queuedBytes > freeMessageBytes || slices.ContainsFunc(w.queue, func(e *event) bool { return e.unread > 0 }) {
 		return due, false
 	}
 	return w.take(now), true

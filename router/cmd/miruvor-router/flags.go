@@ -36,7 +36,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.DurationVar(&c.DefaultTimeout, "default-timeout", defaults.DefaultTimeout, "`timeout` for requests without a deadline")
 	f.IntVar(&c.MaxInflight, "max-inflight", defaults.MaxInflight, "maximum `requests` in flight; more are answered BUSY")
 	f.Int64Var(&c.MaxInflightBytes, "max-inflight-bytes", 0, "maximum `bytes` of requests in flight; more are answered BUSY (default 1/8 of --memory, at most 256 MiB)")
-	f.DurationVar(&c.WriteInterval, "write-interval", 0, "send writes to stores at most this often, such as 5ms: they wait longer and cost less CPU under light load")
+	f.DurationVar(&c.WriteInterval, "write-interval", 0, "how long writes may wait for further ones, such as 5ms and at most 20ms; under light load they then cost less CPU")
 	f.BoolVar(&c.NoTxnGroups, "no-txn-groups", false, "send each step of a transaction over shards at once; from 16 concurrent ones on, that saves up to 5 ms per step and costs more CPU")
 	f.DurationVar(&c.MaxQueueDelay, "max-queue-delay", defaults.MaxQueueDelay, "maximum queueing delay per store; above it, new requests for that store get BUSY")
 	f.DurationVar(&c.SlowRequest, "slow-request", defaults.SlowRequest, "log requests slower than this `duration`, with a latency breakdown; negative disables")

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"errors"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,6 +29,8 @@ func (s stream) Watch(ctx context.Context, key []byte, isPrefix bool, ready func
 			return err
 		case event.Kind == client.EventReady:
 			ready()
+		case event.ValueOmitted:
+			return fmt.Errorf("the watch is so far behind that %s was written again before its value was read: lower the rate", event.Key)
 		case event.Kind == client.EventPut:
 			put(event.Value)
 		}

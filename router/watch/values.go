@@ -1,0 +1,118 @@
+package watch
+
+import (
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// values reads the values that changes do not hold (F1).
+//
+// After a router has failed, thousands of watches replay the same changes at another one, each by
+// itself. They must neither read each value again nor crowd out the requests of clients. So reads are
+// shared by key and version, whose value never changes, and only so many run at once.
+type values struct {
+	// slots holds an element for each running read.
+	slots chan struct{}
+	// maxBytes bounds newer, and again older.
+	maxBytes int
+
+	mu sync.Mutex
+	// A read joins newer. When that is full, it replaces older.
+	newer, older map[valueID]knownRead
+	newerBytes   int
+}
+
+type valueID struct {
+	key     string
+	version uint64
+	cause   kvpb.ChangeCause // the state has the same version with another cause
+}
+
+// knownRead keeps a small value alive. A large one is shared only while some watch is sending it,
+// because only then is it charged.
+type knownRead struct {
+	read weak.Pointer[valueRead]
+	kept *valueRead
+}
+
+// valueRead is the read of a value. Its fields are set when done is closed.
+type valueRead struct {
+	done    chan struct{}
+	change  *kvpb.Change
+	failure *kvpb.ErrorDetail
+}
+
+const (
+	maxValueReads = 512
+	// valueOverhead is the memory of a known read beside its key and value.
+	valueOverhead = 512
+)
+
+func newValues(maxBytes int) *values {
+	return &values{slots: make(chan struct{}, maxValueReads), maxBytes: maxBytes / 2, newer: map[valueID]knownRead{}}
+}
+
+// readValue joins the read of an event's value, or starts it. It waits while too many are running.
+func (h *Hub) readValue(e *event, deadline time.Time) *valueRead {
+	r, isNew := h.values.find(e)
+	if isNew {
+		h.values.slots <- struct{}{}
+		h.getValue(r, &e.change, deadline)
+	}
+	return r
+}
+
+func (v *values) find(e *event) (r *valueRead, isNew bool) {
+	id := valueID{string(e.change.Key), e.change.Version, e.change.Cause}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, reads := range [...]map[valueID]knownRead{v.newer, v.older} {
+		if r := reads[id].read.Value(); r != nil && !r.hasFailed() {
+			return r, false
+		}
+	}
+	if v.newerBytes >= v.maxBytes {
+		v.older, v.newer, v.newerBytes = v.newer, map[valueID]knownRead{}, 0
+	}
+	r = &valueRead{done: make(chan struct{})}
+	known := knownRead{read: weak.Make(r)}
+	if e.unread <= keys.MaxChangeValue {
+		known.kept = r
+	}
+	v.newer[id] = known
+	v.newerBytes += valueOverhead + 2*len(id.key) + min(e.unread, keys.MaxChangeValue)
+	return r, true
+}
+
+func (r *valueRead) hasFailed() bool {
+	select {
+	case <-r.done:
+		return r.failure != nil
+	default:
+		return false
+	}
+}
+
+// getValue completes a read, and frees its slot. It tries again while the router is too busy.
+func (h *Hub) getValue(r *valueRead, c *kvpb.Change, deadline time.Time) {
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}} // a collection may have replaced the value
+	h.config.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
+		r.failure = response.GetError()
+		if r.failure.GetReason() == kvpb.Reason_REASON_BUSY && time.Until(deadline) > busyPause {
+			time.AfterFunc(busyPause, func() { h.getValue(r, c, deadline) })
+			return
+		}
+		r.change = &kvpb.Change{Kind: c.Kind, Cause: c.Cause, Key: c.Key, Version: c.Version, ExpiryMs: c.ExpiryMs, ExpiryGiven: c.ExpiryGiven}
+		if got := response.GetGet(); got.GetVersion() == c.Version {
+			r.change.Value = got.Value
+		} else {
+			r.change.ValueOmitted = true
+		}
+		<-h.values.slots
+		close(r.done)
+	})
+}
