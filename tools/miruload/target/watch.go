@@ -2,8 +2,8 @@ package target
 
 import (
 	"context"
-	"fmt"
 	"errors"
+	"fmt"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
