@@ -11,8 +11,8 @@ func TestWritesLeaveOncePerIntervalAndAtOnceAfterAQuietOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, flushes := time.Now(), make(chan int64, 10)
 		w := newWriteInterval(10*time.Millisecond, func() { flushes <- time.Since(began).Milliseconds() })
-		for _, ms := range []time.Duration{0, 3, 9, 12, 45} {
-			time.Sleep(time.Until(began.Add(ms * time.Millisecond)))
+		for _, ms := range []int{0, 3, 9, 12, 45} {
+			time.Sleep(time.Until(began.Add(time.Duration(ms) * time.Millisecond)))
 			w.add()
 		}
 		time.Sleep(time.Second)
