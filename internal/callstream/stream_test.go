@@ -81,7 +81,7 @@ func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
 			if err := s.Send(&c.Call); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(c.Delay)
+			time.Sleep(c.Delay) // of virtual time
 			if early := wire.poll(); len(early) > 0 {
 				t.Fatalf("%v has left by itself", early)
 			}

@@ -57,7 +57,7 @@ func TestTheNextStepsLeaveTogetherWhenMostOfTheFormerAreAnswered(t *testing.T) {
 		s.expectFlushes(0, "with 29 waiting for 4")
 		s.groups.join(s.sent[29])
 		s.expectFlushes(1, "with 30 waiting for 3")
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // of virtual time
 		s.expectFlushes(0, "later")
 	})
 }
@@ -87,11 +87,11 @@ func TestUnansweredStepsDelayOnlyOneGroupAndAtMost5ms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 100)
 		first := s.groups.join(0)
-		time.Sleep(4 * time.Millisecond)
-		first = s.groups.join(first) // its step has left with another request, and is answered
+		time.Sleep(4 * time.Millisecond) // of virtual time
+		first = s.groups.join(first)     // its step has left with another request, and is answered
 		second := s.groups.join(0)
 		s.expectFlushes(0, "after 4 ms")
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Millisecond) // of virtual time
 		s.expectFlushes(1, "after 5 ms")
 		first = s.groups.join(first)
 		s.expectFlushes(1, "the next step")

@@ -12,7 +12,7 @@ func TestEachRunningTimerAsksForATokenWithinASecondAndAfterTokenEvery(t *testing
 		// A burst fills several shared timers, and the later watches are too far apart to share one.
 		for i := range 200 {
 			if i >= 150 {
-				time.Sleep(30 * time.Millisecond)
+				time.Sleep(30 * time.Millisecond) // of virtual time
 			}
 			w, began, stopped := &watch{wake: make(chan struct{}, 1)}, time.Now(), i%3 == 0
 			if timer := timers.start(w, began); stopped {
@@ -31,6 +31,6 @@ func TestEachRunningTimerAsksForATokenWithinASecondAndAfterTokenEvery(t *testing
 				}
 			}()
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(time.Hour) // of virtual time
 	})
 }
