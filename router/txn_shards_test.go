@@ -128,6 +128,41 @@ func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T)
 	}
 }
 
+// X24. A step may leave early with a message that is just being written, so this tries several times.
+func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
+	waits := func(t *testing.T) bool {
+		b := openBank(t, router.Config{StopTimeout: time.Millisecond})
+		arrived := make(chan time.Time, 1)
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetTxnPrepare() == nil {
+				return nil, false
+			}
+			select {
+			case arrived <- time.Now():
+			default: // a repeat, after the test
+			}
+			return nil, true
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer cancel()
+		var took time.Duration
+		for range 16 {
+			began := time.Now()
+			callers.Go(func() { b.kv.Txn(ctx, transferOf(b.from, b.to)) })
+			took = (<-arrived).Sub(began)
+		}
+		return took >= 5*time.Millisecond
+	}
+	for range 5 {
+		if waits(t) {
+			return
+		}
+	}
+	t.Error("its step has left at once")
+}
+
 func TestBatchGetReadsAtOneMoment(t *testing.T) {
 	b := openBank(t, router.Config{})
 	var once sync.Once
