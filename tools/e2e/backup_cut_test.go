@@ -183,7 +183,7 @@ func TestTwoReleasesAndACut(t *testing.T) {
 		for _, p := range c.all() {
 			p.install(oldBin)
 		}
-		c.begin()
+		c.beginAsOldRelease()
 		c.ctl("kv", "put", "key", "value")
 		for _, stage := range []struct {
 			old     *process

@@ -64,6 +64,12 @@ func startCluster(t *testing.T, stores, shards int, storeFlags ...string) *clust
 // begin starts what was planned.
 func (c *cluster) begin() {
 	c.t.Helper()
+	c.startAll()
+	c.awaitHealthy()
+}
+
+func (c *cluster) startAll() {
+	c.t.Helper()
 	c.pd.start()
 	for i, s := range c.stores {
 		s.start()
@@ -71,7 +77,6 @@ func (c *cluster) begin() {
 		eventually(c.t, time.Minute, s.spec.Name+" to register", func() error { return c.registered(i + 1) })
 	}
 	c.router.start()
-	c.awaitHealthy()
 }
 
 // planCluster configures a cluster without starting it.

@@ -158,11 +158,25 @@ func startWithOldRelease(c *cluster, otherDrivers ...*process) *upgrade {
 	for _, d := range otherDrivers {
 		d.start()
 	}
-	c.begin()
+	c.beginAsOldRelease()
 	c.writeSamples("founded")
 	u.want = c.samples()
 	u.load = c.beginVerifiedLoad()
 	return u
+}
+
+// beginAsOldRelease starts stores that count the blocks reserved for root as used.
+// They may find a half-empty disk full, so the limit is raised as far as it goes.
+func (c *cluster) beginAsOldRelease() {
+	c.t.Helper()
+	c.startAll()
+	eventually(c.t, time.Minute, "the limit of disk use to be raised", func() error {
+		if got := miructl(c.t, "", c.pd.addr, "config", "set", "placement.disk-stop", "0.98"); got.code != 0 {
+			return errors.New(got.err)
+		}
+		return nil
+	})
+	c.awaitHealthy()
 }
 
 // install chooses the release for the next start.
@@ -311,7 +325,7 @@ func (u *upgrade) restoreIntoOldRelease() {
 	for _, p := range old.all() {
 		p.install(u.oldBin)
 	}
-	old.begin()
+	old.beginAsOldRelease()
 	output(u.t, filepath.Join(u.oldBin, "miructl"), "backup", "restore", backup, "--endpoints", old.router.addr)
 	old.expectRestored(u.want)
 }
