@@ -32,7 +32,7 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if op.Time == 0 {
 		op.Time = s.Now() // the time at the commit would give other stream IDs
 	}
-	sent := sentOp{collection.AppendOp(make([]byte, 0, op.Size()), &op), c.Op.Reply.Checksum()}
+	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum()}
 	e.ops = append(e.ops, sent) // an older entry that shares the array is shorter
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted

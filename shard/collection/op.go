@@ -3,6 +3,7 @@ package collection
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // Op is a parsed command on one key, without that key. The comment of each Code says what it takes.
@@ -81,7 +82,7 @@ func (op *Op) Validate() error {
 // AppendOp encodes an op: its code, then as uvarints its flags, time and seed, its Ints with their
 // number, and its Args with their number and lengths.
 func AppendOp(b []byte, op *Op) []byte {
-	b = append(b, byte(op.Code))
+	b = append(slices.Grow(b, op.Size()), byte(op.Code))
 	b = binary.AppendUvarint(b, uint64(op.Flags))
 	b = binary.AppendUvarint(b, op.Time)
 	b = binary.AppendUvarint(b, op.Seed)

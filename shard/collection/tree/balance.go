@@ -72,7 +72,7 @@ func (t *Tree) split(parent *node, i int) {
 		return
 	}
 	middle := left.middle()
-	right := &node{inner: left.inner, entries: slices.Clone(left.entries[middle:]), dirty: true}
+	right := &node{inner: left.inner, data: left.data, entries: slices.Clone(left.entries[middle:]), dirty: true}
 	left.entries = left.entries[:middle]
 	left.dirty = true
 	if left.grewAt != inside && left.grewAt == sideOf(i, len(parent.entries)) {
@@ -82,11 +82,11 @@ func (t *Tree) split(parent *node, i int) {
 
 	separator := right.entries[0].key
 	if right.inner {
-		right.entries[0].key = nil
+		right.entries[0].setKey(nil)
 	} else {
 		separator = shortestAbove(left.entries[middle-1].key, separator)
 	}
-	parent.entries[i].count = left.count()
+	parent.entries[i].setCount(left.count())
 	parent.entries = slices.Insert(parent.entries, i+1, entry{key: separator, number: t.newNumber(), count: right.count(), child: right})
 	parent.dirty = true
 	t.split(parent, i+1)
@@ -141,11 +141,14 @@ func (t *Tree) join(parent *node, i int) int {
 		Abort(corrupt("nodes %d and %d are neighbours of different heights", first.number, second.number))
 	}
 	if right.inner {
-		right.entries[0].key = second.key
+		right.entries[0].setKey(second.key)
+	}
+	for j := range right.entries {
+		right.entries[j].at = span{}
 	}
 	left.entries = append(left.entries, right.entries...)
 	left.dirty = true
-	first.count += second.count
+	first.setCount(first.count + second.count)
 	t.free(second)
 	parent.entries = slices.Delete(parent.entries, i+1, i+2)
 	return i

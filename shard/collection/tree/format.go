@@ -14,20 +14,35 @@ import (
 //	or if large  length of key, key, 16 << 1 | 1, first 16 bytes, node number, length of value
 //	large value  its bytes
 
+// appendNode copies each run of unchanged entries from the node's stored bytes.
 func appendNode(b []byte, n *node) []byte {
 	b = appendFlagged(b, len(n.entries), n.inner)
+	var run span
 	for i := range n.entries {
 		e := &n.entries[i]
-		b = binary.AppendUvarint(b, uint64(len(e.key)))
-		b = append(b, e.key...)
-		if !n.inner {
-			b = appendFlagged(b, len(e.value), e.number != 0)
-			b = append(b, e.value...)
+		if e.at.to != 0 && e.at.from == run.to {
+			run.to = e.at.to
+			continue
 		}
-		if e.number != 0 {
-			b = binary.AppendUvarint(b, e.number)
-			b = binary.AppendUvarint(b, e.count)
+		b = append(b, n.data[run.from:run.to]...)
+		run = e.at
+		if e.at.to == 0 {
+			b = appendEntry(b, e, n.inner)
 		}
+	}
+	return append(b, n.data[run.from:run.to]...)
+}
+
+func appendEntry(b []byte, e *entry, inner bool) []byte {
+	b = binary.AppendUvarint(b, uint64(len(e.key)))
+	b = append(b, e.key...)
+	if !inner {
+		b = appendFlagged(b, len(e.value), e.number != 0)
+		b = append(b, e.value...)
+	}
+	if e.number != 0 {
+		b = binary.AppendUvarint(b, e.number)
+		b = binary.AppendUvarint(b, e.count)
 	}
 	return b
 }
@@ -41,81 +56,82 @@ func appendFlagged(b []byte, n int, flag bool) []byte {
 }
 
 // encodedSize is usually enough room for appendNode.
-func (n *node) encodedSize() int { return entryBytes + n.size() }
+func (n *node) encodedSize() int {
+	size := entryBytes
+	for i := range n.entries {
+		e := &n.entries[i]
+		if e.at.to != 0 {
+			size += int(e.at.to - e.at.from)
+		} else {
+			size += e.size()
+		}
+	}
+	return size
+}
 
 func parseState(state []byte, s *slab) (numbered uint64, root *node, err error) {
 	if len(state) == 0 {
-		return 0, &node{}, nil
+		return 0, s.newNode(0), nil
 	}
-	d := decoder{data: state}
-	numbered = d.number()
-	root, err = parseNode(state[d.at:], s)
+	numbered, at := numberAt(state, 0)
+	root, err = parseNode(state[min(at, len(state)):], s)
 	return numbered, root, err
 }
 
 func parseNode(data []byte, s *slab) (*node, error) {
-	d := decoder{data: data}
-	count, inner := d.flagged()
-	if d.failed || count > uint64(len(data)) || inner && count == 0 {
+	header, at := numberAt(data, 0)
+	count, inner := header>>1, header&1 != 0
+	if at > len(data) || count > uint64(len(data)) || inner && count == 0 {
 		return nil, corrupt("a node of %d bytes has %d entries", len(data), count)
 	}
-	n := &node{inner: inner, entries: s.take(int(count))}
+	n := s.newNode(int(count))
+	n.inner, n.data = inner, data
 	for i := range n.entries {
-		e := &n.entries[i]
-		e.key = d.bytes(d.number())
+		e, from := &n.entries[i], at
+		var length uint64
+		length, at = numberAt(data, at)
+		e.key, at = bytesAt(data, at, length)
 		large := false
 		if !inner {
-			var length uint64
-			length, large = d.flagged()
-			e.value = d.bytes(length)
+			length, at = numberAt(data, at)
+			large = length&1 != 0
+			e.value, at = bytesAt(data, at, length>>1)
 		}
 		if inner || large {
-			e.number = d.number()
-			e.count = d.number()
-			d.failed = d.failed || e.number == 0 || e.count == 0 || IsValue(e.number) != large
+			e.number, at = numberAt(data, at)
+			e.count, at = numberAt(data, at)
+			if e.number == 0 || e.count == 0 || IsValue(e.number) != large {
+				at = len(data) + 1
+			}
 		}
+		e.at = span{uint32(from), uint32(at)}
 	}
-	if d.failed || d.at < len(data) {
+	if at != len(data) {
 		return nil, corrupt("a node of %d bytes is malformed", len(data))
 	}
 	return n, nil
 }
 
-// decoder returns zero values once it has failed.
-type decoder struct {
-	data   []byte
-	at     int
-	failed bool
-}
-
-func (d *decoder) fail() {
-	d.at = len(d.data)
-	d.failed = true
-}
-
-func (d *decoder) number() uint64 {
-	v, n := binary.Uvarint(d.data[d.at:])
-	if n <= 0 {
-		d.fail()
-		return 0
+// numberAt and bytesAt return the position after what they have read. After a failure it is beyond the
+// end of the data, where every read fails. Both are short enough to be inlined.
+func numberAt(data []byte, at int) (v uint64, next int) {
+	for shift := 0; at < len(data) && shift < 63; shift += 7 {
+		b := data[at]
+		at++
+		v |= uint64(b&0x7f) << shift
+		if b < 0x80 {
+			return v, at
+		}
 	}
-	d.at += n
-	return v
+	return 0, len(data) + 1
 }
 
-func (d *decoder) flagged() (uint64, bool) {
-	v := d.number()
-	return v >> 1, v&1 != 0
-}
-
-func (d *decoder) bytes(n uint64) []byte {
-	if n > uint64(len(d.data)-d.at) {
-		d.fail()
-		return nil
+func bytesAt(data []byte, at int, length uint64) (b []byte, next int) {
+	if at > len(data) || length > uint64(len(data)-at) {
+		return nil, len(data) + 1
 	}
-	start := d.at
-	d.at += int(n)
-	return d.data[start:d.at:d.at]
+	next = at + int(length)
+	return data[at:next:next], next
 }
 
 func corrupt(format string, args ...any) error {

@@ -66,6 +66,7 @@ type Tree struct {
 type node struct {
 	inner   bool
 	entries []entry
+	data    []byte // from which it was decoded
 	value   []byte // of a large value, which has no entries
 	stored  bool   // it was read from Nodes
 	dirty   bool
@@ -94,6 +95,20 @@ type entry struct {
 	count uint64
 	// child is set once the node with that number is in memory.
 	child *node
+	// at is the entry's place in the data of its node. It is zero for an entry that is new or changed.
+	at span
+}
+
+type span struct{ from, to uint32 }
+
+func (e *entry) setKey(key []byte) {
+	e.key = key
+	e.at = span{}
+}
+
+func (e *entry) setCount(count uint64) {
+	e.count = count
+	e.at = span{}
 }
 
 // Work is counted in bytes. These weights let none take much more than 20 ns, unless it waits for a
@@ -115,7 +130,8 @@ func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Tree{nodes: nodes, limits: limits, slab: s, root: root, numbered: numbered}, nil
+	s.tree = Tree{nodes: nodes, limits: limits, slab: s, root: root, numbered: numbered}
+	return &s.tree, nil
 }
 
 // aborted is the value of the panic that ends an operation.

@@ -46,7 +46,7 @@ func (t *Tree) write(n *node, at place, value []byte) (inserted bool) {
 	}
 	inserted = t.write(t.child(&n.entries[i]), at, value)
 	if inserted {
-		n.entries[i].count++
+		n.entries[i].setCount(n.entries[i].count + 1)
 		n.dirty = true
 	}
 	t.split(n, i)
@@ -78,7 +78,7 @@ func (t *Tree) moveOut(e *entry) {
 		return
 	}
 	e.number = t.newNumber() | valueBit
-	e.count = uint64(len(e.value))
+	e.setCount(uint64(len(e.value)))
 	e.child = &node{value: e.value, dirty: true}
 	e.value = e.value[:prefixBytes]
 }
@@ -132,7 +132,7 @@ func (t *Tree) remove(n *node, from, to uint64) {
 			t.dropChild(&e)
 		default:
 			t.remove(t.child(&e), low-start, high-start)
-			e.count -= high - low
+			e.setCount(e.count - (high - low))
 			shrunk = append(shrunk, len(kept))
 			kept = append(kept, e)
 		}
@@ -140,7 +140,7 @@ func (t *Tree) remove(n *node, from, to uint64) {
 	}
 	n.entries = kept
 	if len(kept) > 0 {
-		kept[0].key = nil
+		kept[0].setKey(nil)
 	}
 	for _, i := range slices.Backward(shrunk) { // balancing a child moves only the later ones
 		t.split(n, t.join(n, i))
