@@ -46,6 +46,8 @@ type Store struct {
 	MinLog Size
 	// Requests bounds unanswered requests, and separately unsent responses.
 	Requests Size
+	// Collections bounds the heads and nodes that the appliers keep.
+	Collections Size
 }
 
 // Divide sets the budgets that are zero. The block cache shrinks to make room for those that
@@ -55,16 +57,17 @@ func (s *Store) Divide(total Size) Plan {
 	s.Memtables = cmp.Or(s.Memtables, fraction(total, 32, 32, 128))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
+	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 64))
 	p := Plan{
 		// A log may exceed its budget during a snapshot, and the collector needs room.
-		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests),
+		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
 		Outside: []Part{
 			{"program", program},
 			{"log_files", LogFiles(s.Log)},
 			{"memtables", 2 * s.Memtables}, // as much again waits for a flush
 			{"value_cache", s.ValueCache},
 		},
-		Within: []Part{{"log_entries", s.Log}, {"requests", s.Requests}},
+		Within: []Part{{"log_entries", s.Log}, {"requests", s.Requests}, {"collections", s.Collections}},
 	}
 	pageCache := total / 16
 	s.BlockCache = cmp.Or(s.BlockCache, max(8*MiB, wholeMiB(min(total/4, total-p.Total()-pageCache))))

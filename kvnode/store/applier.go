@@ -24,9 +24,12 @@ type applier struct {
 	committing inFlightTimer
 	// splitCount is the length of splits, for the worker.
 	splitCount atomic.Int32
+	// cacheBytes is the size of cache, for the metrics.
+	cacheBytes atomic.Int64
 
 	// Owned by the loop.
 	batch  engine.Batch
+	cache  *fsm.Cache
 	spare  []job
 	splits []*split // of its shards
 	// applying is the replica whose machine may call FlushEarly.
@@ -54,6 +57,7 @@ func newApplier(s *Store, w *worker) *applier {
 	return &applier{
 		store: s, worker: w, jobs: newMailbox[job](),
 		batchBytes: s.config.TurnBytes, batch: s.config.Engine.NewBatch(),
+		cache: fsm.NewCache(s.config.CollectionCacheBytes / max(1, s.config.Workers)),
 	}
 }
 
@@ -154,6 +158,7 @@ func (a *applier) apply(runs []job) bool {
 		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: machine.TakeHistory(), garbage: machine.TakeGarbage()}
 	}
 	a.queued.Add(-bytes)
+	a.cacheBytes.Store(int64(a.cache.Bytes()))
 	a.worker.inbox.post(events...)
 	for i := range runs {
 		completeProposals(&runs[i].run)
@@ -170,6 +175,7 @@ func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err er
 	for i := range runs {
 		machine := runs[i].replica.machine
 		runs[i].run.Flusher, a.applying = a, runs[i].replica
+		runs[i].run.Cache = a.cache
 		if err := machine.Apply(&runs[i].run.Run); err != nil {
 			return nil, 0, err
 		}
@@ -235,4 +241,11 @@ func completeProposals(run *shard.Apply) {
 func (a *applier) close() {
 	abandon(a.jobs.drain(nil))
 	a.batch.Release()
+}
+
+func (s *Store) collectionCacheBytes() (bytes int64) {
+	for _, a := range s.appliers {
+		bytes += a.cacheBytes.Load()
+	}
+	return bytes
 }

@@ -92,6 +92,8 @@ type Config struct {
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
 	// single entry may be larger.
 	TurnBytes int
+	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
+	CollectionCacheBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
 	// CopyBytesPerSecond bounds the rate at which splits read their parents, CopyStepBytes how much
@@ -153,6 +155,7 @@ func (c Config) withDefaults() Config {
 	c.MaxClockSkew = cmp.Or(c.MaxClockSkew, DefaultMaxClockSkew)
 	c.RetainBytes = cmp.Or(c.RetainBytes, 256<<20)
 	c.PinnedBytes = cmp.Or(c.PinnedBytes, c.RetainBytes/2)
+	c.CollectionCacheBytes = cmp.Or(c.CollectionCacheBytes, 64<<20)
 	c.TurnBytes = cmp.Or(c.TurnBytes, 256<<10)
 	c.Raft.RunBytes = cmp.Or(c.Raft.RunBytes, c.TurnBytes/2)
 	c.CopyBytesPerSecond = cmp.Or(c.CopyBytesPerSecond, snapshot.DefaultBytesPerSecond)

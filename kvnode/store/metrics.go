@@ -63,6 +63,8 @@ func newCollectionMetrics(s *Store) collectionMetrics {
 		func() float64 { return float64(s.waitingKeys.Load()) })
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("garbage_age_seconds", "Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
 		func() float64 { return s.garbageAge().Seconds() })
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("collection_cache_bytes", "Heads and nodes of collections that are kept in memory for further writes.")),
+		func() float64 { return float64(s.collectionCacheBytes()) })
 	return collectionMetrics{
 		reclaimed: f.NewCounter(prometheus.CounterOpts(named("reclaimed_nodes_total", "Nodes of deleted or trimmed collections that this store has removed as a leader."))),
 		rereads:   f.NewCounter(prometheus.CounterOpts(named("collection_rereads_total", "Reads of a collection that started over because a write overtook them."))),

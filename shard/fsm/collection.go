@@ -46,7 +46,7 @@ func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
 	hash := partition.Of(key)
 	m.trees.hadNodes = true
 	for _, node := range op.Written {
-		m.trees.add(treeChange{key: keys.NodeKey(hash, id, node.Number), data: node.Data, version: m.state.Version()})
+		m.trees.add(treeChange{key: keys.NodeKey(hash, id, node.Number), data: node.Data, number: node.Number, version: m.state.Version()})
 	}
 	for _, number := range op.Freed {
 		m.trees.add(treeChange{key: keys.NodeKey(hash, id, number), deleted: true})

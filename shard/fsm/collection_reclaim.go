@@ -76,7 +76,7 @@ func (m *Machine) reclaim(c *command.Command) (effect.Outcome, error) {
 // reclaimRecord deletes nodes of one record until their count reaches the limit, and stores the rest of the
 // list. It goes depth first, so the list grows by no more than the children along one path.
 func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, err error) {
-	value, found, err := m.readTree(key)
+	value, found, err := m.readTree(key, false)
 	if err != nil || !found {
 		return true, err
 	}
@@ -108,7 +108,7 @@ func (m *Machine) deleteNode(hash partition.Hash, id, number uint64) (children [
 	var data []byte
 	var found bool
 	if mayHaveChildren(number) {
-		data, found, err = m.readTree(key)
+		data, found, err = m.readTree(key, false)
 	}
 	m.trees.add(treeChange{key: key, deleted: true})
 	if err != nil || !found {

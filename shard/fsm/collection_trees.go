@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -36,8 +37,8 @@ type treeChange struct {
 	key     keys.TreeKey
 	deleted bool
 	// data is a node without its version, or the whole value of a garbage record.
-	data    []byte
-	version uint64
+	data            []byte
+	number, version uint64 // of a node
 	// before is the 1-based position of the change that this one replaces.
 	before int
 }
@@ -82,19 +83,30 @@ func (t *trees) clear() {
 	t.bytes = 0
 }
 
-// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data.
-func (m *Machine) readTree(key keys.TreeKey) (data []byte, found bool, err error) {
+// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. With keep,
+// a node that it reads from the engine enters the cache.
+func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool, err error) {
 	if at, changed := m.trees.newest[key]; changed {
 		c := &m.trees.changes[at]
 		return c.data, !c.deleted, nil
 	}
 	m.key = append(m.key[:0], key[:]...)
-	data, found, err = m.view.Get(m.key)
-	if found && keys.Nodes.Has(m.key) {
-		_, data, err = keys.ParseNode(data)
+	if node, found := m.cached.get(m.key); found {
+		return node.Value, true, nil
 	}
-	return data, found, err
+	data, found, err = m.view.Get(m.key)
+	if !found || !keys.Nodes.Has(m.key) {
+		return data, found, err
+	}
+	_, data, err = keys.ParseNode(data)
+	if err == nil && keep {
+		m.cached.keep(m.key, keys.Record{Value: data})
+	}
+	return data, true, err
 }
+
+// worthKeeping is false for a large value. Few ops read one, and it may be a part of an entry.
+func worthKeeping(number uint64) bool { return !tree.IsValue(number) }
 
 // flushTrees writes the last change of each node and garbage record.
 func (m *Machine) flushTrees(b engine.Batch) {
@@ -104,8 +116,12 @@ func (m *Machine) flushTrees(b engine.Batch) {
 		switch {
 		case t.newest[c.key] != at:
 		case c.deleted:
+			m.cached.forget(c.key[:])
 			b.Delete(space, c.key[:])
 		case keys.Nodes.Has(c.key[:]):
+			if worthKeeping(c.number) {
+				m.cached.keep(c.key[:], keys.Record{Value: c.data})
+			}
 			m.value = keys.AppendNode(m.value[:0], c.version, c.data)
 			b.Put(space, c.key[:], m.value)
 		default:
@@ -141,7 +157,7 @@ func (s records) Nodes(key []byte, head *keys.Record, _ []byte) collection.Nodes
 }
 
 func (n *nodesOf) Node(number uint64) ([]byte, error) {
-	data, found, err := n.m.readTree(keys.NodeKey(partition.Of(n.key), n.id, number))
+	data, found, err := n.m.readTree(keys.NodeKey(partition.Of(n.key), n.id, number), worthKeeping(number))
 	if err == nil && !found {
 		err = fmt.Errorf("%w: node %d of collection %d is missing", collection.ErrCorrupt, number, n.id)
 	}

@@ -53,6 +53,7 @@ type Machine struct {
 	conf          Configuration
 	overlay       overlay
 	trees         trees
+	cached        cacheUser
 	expiry        expiries
 	sessions      sessions
 	feed          feed
@@ -102,6 +103,7 @@ func (m *Machine) Apply(run *Run) error {
 	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
 	}
+	m.cached.cache = cmp.Or(m.cached.cache, run.Cache)
 	bound := run.Bound
 	for i := range run.Entries {
 		if m.conf.Left(m.peer) {

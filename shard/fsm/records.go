@@ -107,6 +107,11 @@ func (m *Machine) flushAll(b engine.Batch) {
 // flush writes one key and its entry in the expiry index.
 func (m *Machine) flush(b engine.Batch, w *write) {
 	m.key = keys.AppendData(m.key[:0], w.key)
+	if !w.deleted && w.record.IsHead() {
+		m.cached.keep(m.key, w.record)
+	} else {
+		m.cached.forget(m.key)
+	}
 	if w.deleted {
 		m.txns.table.removals.note(w.key, m.state.Version()) // before a reader can miss the record (X12)
 		b.Delete(m.view.Space(), m.key)
@@ -125,6 +130,9 @@ func (m *Machine) read(key []byte) (*keys.Record, error) {
 		}
 	}
 	m.key = keys.AppendData(m.key[:0], key)
+	if head, found := m.cached.get(m.key); found {
+		return new(head), nil
+	}
 	value, ok, err := m.view.Get(m.key)
 	if err != nil || !ok {
 		return nil, err

@@ -13,6 +13,7 @@ type Run struct {
 	Entries []raftpb.Entry
 	Bound   []Bound
 	Flusher Flusher     // may be nil
+	Cache   *Cache      // may be nil; a machine keeps the first that it gets
 	Newest  level.Level // the highest that the replica supports; zero: that of this build
 
 	// Machine.Apply sets the fields below.

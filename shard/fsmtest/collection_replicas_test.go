@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -22,7 +23,7 @@ func (s *scene) applyOpen(c command.Command, nowMs uint64) effect.Outcome {
 	index := s.machine.State().Applied.Index + 1
 	proposals := []*fsm.Proposal{{Command: c}}
 	data := fsm.EncodeEntry(command.Header{Proposer: 1, First: index, Time: nowMs, Count: 1}, proposals, 0)
-	run := fsm.Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []fsm.Bound{{Index: index, Proposals: proposals}}}
+	run := fsm.Run{Entries: []raftpb.Entry{{Index: index, Term: 1, Data: data}}, Bound: []fsm.Bound{{Index: index, Proposals: proposals}}, Cache: s.cache}
 	if err := s.machine.Apply(&run); err != nil {
 		s.t.Fatal(err)
 	}
@@ -127,9 +128,11 @@ func (w *workload) step() command.Command {
 }
 
 // runReplicas applies a workload to a leader that commits every entry, and to followers that end their
-// batches and restart at other entries. It returns the leader.
+// batches and restart at other entries. Two of these share a cache. It returns the leader.
 func runReplicas(t *testing.T, seed uint64, entries int) *scene {
-	leader, followers := newScene(t), []*scene{newScene(t), newScene(t)}
+	leader, followers := newScene(t), []*scene{newScene(t), newScene(t), newScene(t)}
+	cache := fsm.NewCache(4 << 10 << (seed % 10))
+	followers[0].cache, followers[2].cache = cache, cache
 	w := workload{Rand: rand.New(rand.NewPCG(seed, 1)), leader: leader}
 	cuts := rand.New(rand.NewPCG(seed, 2))
 	for i := range entries {
@@ -146,6 +149,9 @@ func runReplicas(t *testing.T, seed uint64, entries int) *scene {
 		}
 		if cuts.IntN(6) == 0 {
 			followers[0].commit(cuts.IntN(2) == 0)
+		}
+		if i%2 == 0 {
+			followers[2].commit(false)
 		}
 	}
 	for i, f := range followers {
@@ -177,5 +183,37 @@ func TestCollectionsAreStoredAsAtLevel7(t *testing.T) {
 	}
 	if got := fmt.Sprintf("%x", digest.Sum(nil)); got != want {
 		t.Errorf("the digest of the spaces is %s, want %s", got, want)
+	}
+}
+
+// countingView counts the reads of heads and nodes.
+type countingView struct {
+	engine.View
+	reads *int
+}
+
+func (v countingView) Get(key []byte) ([]byte, bool, error) {
+	if keys.Data.Has(key) || keys.Nodes.Has(key) {
+		*v.reads++
+	}
+	return v.View.Get(key)
+}
+
+// C26.
+func TestAnOpReadsFromTheEngineOnlyWhatIsNotCached(t *testing.T) {
+	s, reads := newScene(t), 0
+	s.apply(opCommand("a", push(1000, 100)))
+	s.cache = fsm.NewCache(1 << 20)
+	s.machine = fsm.NewMachine(s.id, 0, countingView{s.view, &reads}, s.machine.State(), fsm.Configuration{})
+	set := opCommand("a", collection.Op{Code: collection.LSet, Ints: []int64{500}, Args: push(1, 100).Args})
+	var got []int
+	for range 3 {
+		reads = 0
+		s.applyOpen(set, s.nowMs)
+		s.commit(false)
+		got = append(got, reads)
+	}
+	if want := []int{2, 0, 0}; !slices.Equal(got, want) {
+		t.Errorf("the ops have read %v records, want %v", got, want)
 	}
 }

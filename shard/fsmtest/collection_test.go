@@ -24,6 +24,7 @@ type scene struct {
 	*Shard
 	t     rapid.TB
 	nowMs uint64
+	cache *fsm.Cache // of applyOpen
 }
 
 func newScene(t rapid.TB) *scene { return &scene{Shard: New(), t: t, nowMs: 1_000_000} }

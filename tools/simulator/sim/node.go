@@ -21,6 +21,9 @@ import (
 
 const clusterID = ident.ClusterID(1)
 
+// cacheBytes lets the replicas of a shard keep next to none, some and all records of its collections (C26).
+var cacheBytes = []int{4 << 10, 32 << 10, 64 << 20}
+
 // node is a store's machine and its process.
 type node struct {
 	world *World
@@ -145,8 +148,8 @@ func (n *node) open() error {
 	config := store.Config{
 		Cluster: clusterID, Store: n.id, Boot: boot, Local: local, Engine: e, Network: sender{n},
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
-		TurnBytes: int(w.shape.fileBytes / 16),
-		Permit:    func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
+		TurnBytes: int(w.shape.fileBytes / 16), CollectionCacheBytes: cacheBytes[int(n.id)%len(cacheBytes)],
+		Permit: func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
 		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(),
 		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel,
 		Raft:       shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},

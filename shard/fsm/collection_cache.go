@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"bytes"
+
+	"github.com/twmb/murmur3"
+
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// Cache keeps the heads that the machines of one applier have written, and the nodes that their ops have
+// used (C26). Every op reads what it rewrites, and a read from the engine costs about as much as the op.
+// A machine without a cache, or whose records have left it, has the same results.
+//
+// The oldest record leaves first. Those of a closed machine are never found again, and leave likewise.
+//
+// Invariant: a record that is not gone equals what the engine holds after the machine's last Flush.
+type Cache struct {
+	limit, bytes   int
+	byHash         map[uint64]*cached
+	oldest, newest *cached
+	users          uint64
+}
+
+// cached is a head, or a node as the value of a record. Its bytes are shared and never change.
+type cached struct {
+	hash   uint64 // of user and key
+	user   uint64
+	key    []byte // in the engine
+	record keys.Record
+	gone   bool // it keeps its place, because a queue that was emptied soon returns
+	next   *cached
+}
+
+const (
+	// cachedOverhead is the memory of a record beside its key and value.
+	cachedOverhead = 160
+	// A value above 1/maxShare of the limit is not kept, because it would displace too many.
+	maxShare = 8
+)
+
+func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
+
+// NewCache returns a cache of up to so many bytes.
+func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
+
+// Bytes is the memory in use.
+func (c *Cache) Bytes() int { return c.bytes }
+
+func (c *Cache) add(e *cached) {
+	c.byHash[e.hash] = e
+	c.bytes += e.size()
+	if c.oldest == nil {
+		c.oldest = e
+	} else {
+		c.newest.next = e
+	}
+	c.newest = e
+}
+
+func (c *Cache) set(e *cached, r keys.Record, gone bool) {
+	c.bytes -= e.size()
+	e.record, e.gone = r, gone
+	c.bytes += e.size()
+}
+
+func (c *Cache) shrink() {
+	for c.bytes > c.limit {
+		e := c.oldest
+		c.oldest = e.next
+		c.bytes -= e.size()
+		if c.byHash[e.hash] == e {
+			delete(c.byHash, e.hash)
+		}
+	}
+}
+
+// cacheUser is one machine's part of a Cache. The zero value keeps nothing.
+type cacheUser struct {
+	cache *Cache
+	// number is zero until the first record is kept, so that a shard of strings looks nothing up.
+	number uint64
+}
+
+func (u *cacheUser) find(key []byte) (e *cached, hash uint64) {
+	hash = murmur3.SeedSum64(u.number, key)
+	e = u.cache.byHash[hash]
+	if e == nil || e.user != u.number || !bytes.Equal(e.key, key) {
+		return nil, hash
+	}
+	return e, hash
+}
+
+func (u *cacheUser) get(key []byte) (r keys.Record, found bool) {
+	if u.number == 0 {
+		return r, false
+	}
+	e, _ := u.find(key)
+	if e == nil || e.gone {
+		return r, false
+	}
+	return e.record, true
+}
+
+// keep takes a record whose value is a slice of its own, not a part of an entry.
+func (u *cacheUser) keep(key []byte, r keys.Record) {
+	c := u.cache
+	if c == nil || cap(r.Value) > c.limit/maxShare {
+		u.forget(key)
+		return
+	}
+	if u.number == 0 {
+		c.users++
+		u.number = c.users
+	}
+	if e, hash := u.find(key); e != nil {
+		c.set(e, r, false)
+	} else {
+		c.add(&cached{hash: hash, user: u.number, key: bytes.Clone(key), record: r})
+	}
+	c.shrink()
+}
+
+// forget follows every write of a key or a node that is not kept.
+func (u *cacheUser) forget(key []byte) {
+	if u.number == 0 {
+		return
+	}
+	if e, _ := u.find(key); e != nil {
+		u.cache.set(e, keys.Record{}, true)
+	}
+}
