@@ -97,3 +97,13 @@ func TestTheReadsOfResumedWatchesLeaveRoomForClients(t *testing.T) {
 		t.Errorf("%d gets run at once", gets.Load())
 	}
 }
+
+func TestAResumedWatchGetsItsValuesFromARouterThatAdmitsFewRequests(t *testing.T) {
+	h := open(t, 1, router.Config{MaxInflight: 128})
+	tokens, _ := missChanges(t, h, true)
+	w := h.beginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: tokens[0]})
+	w.until(func() bool { return len(w.changes) == 2000 })
+	if i := slices.IndexFunc(w.changes, func(c *kvpb.Change) bool { return string(c.Value) != unstoredValue }); i >= 0 {
+		t.Errorf("change %d is %v", i, w.changes[i])
+	}
+}
