@@ -38,6 +38,8 @@ type Load struct {
 	// Jobs is the number to add. With 0, the producer goes on until Stop is closed.
 	Jobs int
 	Stop <-chan struct{}
+	// Wait follows each script with WAIT 1.
+	Wait bool
 }
 
 // Ledger records what happened to the jobs of one queue, over one or more loads. Only Ran may be
@@ -67,6 +69,9 @@ func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", args...)
+	if load.Wait {
+		cmd.Env = append(cmd.Environ(), "WAIT_FOR_REPLICA=1")
+	}
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	in, err := cmd.StdinPipe()

@@ -39,7 +39,7 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "BullMQ", Numbers: 2,
 		Intro: fmt.Sprintf("One queue with default key names and %s empty jobs, %d in flight. One process of Node.js adds them through one router, "+
-			"and has a worker on each. BullMQ sends no WAIT, so Redis does not wait for its replicas.", report.Count(float64(s.Jobs)), bullmq.InFlight),
+			"and has a worker on each. On Redis, WAIT 1 follows the reply of each script.", report.Count(float64(s.Jobs)), bullmq.InFlight),
 		Header: []string{"phase", "system", "jobs per second", "CPU per job", "rate / Redis", "rate / one router"},
 	}
 	dir, err := os.MkdirTemp("", "miruload-bullmq-")
@@ -94,7 +94,7 @@ func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue
 			ledger = bullmq.NewLedger(queue + "-" + string(phase.mode))
 		}
 		err := j.phases[phase.mode].Record(func() (turns.Turn, error) {
-			took, err := programs.Run(ctx, bullmq.Load{Mode: phase.mode, Addrs: j.addrs, Jobs: jobs}, ledger)
+			took, err := programs.Run(ctx, bullmq.Load{Mode: phase.mode, Addrs: j.addrs, Jobs: jobs, Wait: j.server.wait}, ledger)
 			return turns.Turn{Calls: jobs, Took: took}, err
 		})
 		switch {

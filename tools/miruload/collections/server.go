@@ -26,7 +26,7 @@ const (
 type server struct {
 	cluster *cluster.Cluster
 	client  *redis.Client
-	wait    bool // each write is followed by WAIT 1, in the same round trip
+	wait    bool // each write is followed by WAIT 1
 	serial  atomic.Int64
 }
 
@@ -37,7 +37,7 @@ func connect(c *cluster.Cluster, target string, callers int) *server {
 	})}
 }
 
-// write sends one command.
+// write sends one command, and WAIT in the same round trip.
 func (s *server) write(ctx context.Context, args ...any) *redis.Cmd {
 	if !s.wait {
 		return s.client.Do(ctx, args...)

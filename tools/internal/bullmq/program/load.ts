@@ -2,9 +2,11 @@
 //
 // Adds JOBS jobs through the first port, or with JOBS = 0 until its input ends. Works on each port
 // until the queue is empty. Prints an event per line: "added N", "ran N", "error TEXT", and last "took MS".
+// With WAIT_FOR_REPLICA=1 in the environment, a script returns only after a WAIT 1 that follows its reply.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
+import { type Command, Redis } from "ioredis";
 
 const inFlight = 64;
 // A producer without an end stays this close to the workers, so that they finish soon after it.
@@ -13,6 +15,23 @@ const maxBacklog = 1000;
 const [mode, name, jobsText, ...ports] = process.argv.slice(2);
 const jobs = Number(jobsText);
 const at = (port: string) => ({ connection: { host: "127.0.0.1", port: Number(port) } });
+
+// BullMQ has no option for this. Redis would be slower if each WAIT went with its script, because each
+// would then block the shared connection. After the reply, most find that a replica has caught up.
+const waitsForReplica = process.env.WAIT_FOR_REPLICA === "1";
+let waits = 0;
+if (waitsForReplica) {
+  const send = Redis.prototype.sendCommand;
+  Redis.prototype.sendCommand = function (this: Redis, command: Command, pipeline) {
+    const sent = send.call(this, command, pipeline);
+    if (pipeline || !command.name.startsWith("eval")) return sent;
+    return Promise.resolve(sent).then(async (reply) => {
+      waits++;
+      await this.wait(1, 0);
+      return reply;
+    });
+  };
+}
 
 let unprinted = "";
 function flush(): void {
@@ -92,6 +111,7 @@ const start = performance.now();
 const running = workers.map((worker) => worker.run());
 if (mode !== "work") await Promise.all(Array.from({ length: inFlight }, produce));
 if (mode !== "add") await awaitEmpty();
+if (waitsForReplica && waits < jobs) report("error", `only ${waits} WAITs: does BullMQ use another ioredis?`);
 report("took", Math.ceil(lastProgress - start));
 
 await Promise.all([queue, ...workers].map((client) => client.close()));
