@@ -127,6 +127,9 @@ func (tx *Tx) rememberNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	if got.GetHead().GetVersion() != tx.reads[string(key)].GetVersion() {
 		return &conflict{hash: partition.Of(key)}
 	}
+	if err := tx.reserve(len(got.Nodes)*nodeOverhead + got.SizeVT()); err != nil {
+		return err
+	}
 	n := &tx.nodes
 	if n.fetched == nil {
 		n.fetched = map[nodeID][]byte{}
@@ -139,5 +142,5 @@ func (tx *Tx) rememberNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 			n.bytes += nodeOverhead + len(node.Data)
 		}
 	}
-	return tx.reserve(0)
+	return nil
 }

@@ -57,6 +57,9 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	}
 	f := &fetch{}
 	tx.addMissing(f, keys[:min(len(keys), tx.limit.keys)])
+	for _, l := range f.unsent {
+		tx.example.noteMiss(l)
+	}
 	return tx.await(f, true)
 }
 
@@ -77,6 +80,7 @@ func (tx *Tx) addMissing(f *fetch, keys [][]byte) {
 // fetchOne reads a key or node that was not prefetched. After a failed read of its hash it fails at once,
 // so that the jobs of a round do not each wait for an unavailable shard.
 func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
+	tx.example.noteMiss(l)
 	if tx.failed[hash] == nil {
 		if err := tx.await(&fetch{unsent: []lookup{l}, needed: true}, true); err != nil {
 			return err

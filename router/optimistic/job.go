@@ -37,6 +37,8 @@ type Job struct {
 	// Scout, if set, is Run on a state that is partly guessed (C18). It must have no effect outside
 	// the Tx, must use only keys that the user may read, and may be cancelled early. Run follows.
 	Scout func(context.Context, *Tx) error
+	// Call, if set, lets the round predict the job's undeclared keys from those of another (C25).
+	Call Call
 	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
 	// must all have the same. After an error the hash is not used. It must not block.
 	Enter func(partition.Hash) error

@@ -40,6 +40,9 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 		return 0, err
 	}
 	s.tx.wrote = true
+	if s.tx.job.Call != nil {
+		s.tx.example.noteWrite(&c)
+	}
 	e.blind = e.blind || !used
 	if p := &s.tx.savepoint; p.open {
 		p.entries = append(p.entries, e)

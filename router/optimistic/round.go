@@ -183,7 +183,9 @@ func (r *round) postponeAllBut(hash partition.Hash) {
 
 // runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.
 func (r *round) runJobs(tx *Tx) error {
-	began, rest, waits := time.Now(), r.jobs, tx.waits
+	began, rest := time.Now(), r.jobs
+	var last *Job // nil unless it has succeeded: a failed job is finished, and its caller's again
+	waits := tx.waits
 	inTime := func() bool { return time.Since(began)-min(tx.waited, maxExcusedWait) < runTime(len(r.jobs)) }
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || inTime()); rest = rest[1:] {
@@ -192,14 +194,13 @@ func (r *round) runJobs(tx *Tx) error {
 			break
 		}
 		if tx.waits > waits && !j.alone {
-			paused := time.Now()
-			tx.scoutAhead(rest)
-			began = began.Add(time.Since(paused))
+			began = began.Add(tx.lookAhead(last, rest))
 		}
-		waits = tx.waits
+		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
 		if err == nil {
+			last = j
 			r.jobs = append(r.jobs, j)
 			continue
 		}

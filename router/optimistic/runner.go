@@ -20,7 +20,7 @@
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
 //	the keys and bytes of one transaction      tx.go
 //	when a slow function gives way             round.go, suspend.go
-//	when undeclared keys are read in advance   scout.go
+//	when undeclared keys are read in advance   predict.go, scout.go
 //	what happens below level.Transactions      confine.go
 package optimistic
 
@@ -66,7 +66,8 @@ type Config struct {
 // Runner runs jobs. It is safe for concurrent use.
 type Runner struct {
 	Commits, Conflicts atomic.Int64
-	Scouts             atomic.Int64 // passes that found something to read
+	// Predictions counts those that found IDs, and Scouts the passes that found something to read.
+	Predictions, Scouts atomic.Int64
 
 	config  Config
 	jobs    atomic.Int64

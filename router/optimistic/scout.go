@@ -18,7 +18,8 @@ const (
 	maxScoutReads  = 1024
 )
 
-// scout finds out in advance what the remaining jobs of a round are going to read (C18).
+// scout finds out in advance what the remaining jobs of a round are going to read, where predict.go
+// cannot (C18).
 //
 // A script that derives a key, as a job queue does from the ID that it pops, costs a round trip for
 // which its whole round waits. The next job is most likely a call of the same script. So after a
@@ -29,8 +30,24 @@ const (
 // Nothing but reads comes of a pass. The run that counts never guesses.
 type scout struct {
 	passes int
-	active bool
-	missed []lookup
+	// excused is set after a prediction. One job may then wait without a pass, as for the next node of a list.
+	excused bool
+	active  bool
+	missed  []lookup
+}
+
+// lookAhead follows a job that has waited for a read, and returns how long it took. waiter is nil if that job has failed.
+func (tx *Tx) lookAhead(waiter *Job, later []*Job) time.Duration {
+	began := time.Now()
+	switch {
+	case waiter != nil && tx.predict(waiter, later):
+		tx.scout.excused = true
+	case tx.scout.excused:
+		tx.scout.excused = false
+	default:
+		tx.scoutAhead(later)
+	}
+	return time.Since(began)
 }
 
 // scoutAhead runs one pass, if that promises to save round trips.

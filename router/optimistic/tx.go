@@ -91,10 +91,11 @@ type Tx struct {
 	clock       clock
 	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
-	nodes  nodes
-	scout  scout
-	waits  int           // for reads during runs
-	waited time.Duration // in those
+	nodes     nodes
+	scout     scout
+	predicted []any         // functions; see predict.go
+	waits     int           // for reads during runs
+	waited    time.Duration // in those
 
 	// Of the current job.
 	job         *Job
@@ -106,6 +107,7 @@ type Tx struct {
 	ttlFromRead bool    // see clock
 	records     records // of its current command
 	savepoint   savepoint
+	example     example
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
 	// to change reads, readBytes, entries or compared.
@@ -303,6 +305,7 @@ func (tx *Tx) begin(j *Job) {
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
+	tx.example.reset()
 	tx.clearUndo()
 }
 
@@ -346,6 +349,7 @@ func (tx *Tx) reset() {
 	tx.size = size{}
 	tx.nodes = nodes{}
 	tx.scout = scout{}
+	tx.predicted = nil
 	tx.waited = 0
 	tx.held = 0
 	tx.compared = 0

@@ -103,5 +103,8 @@ func shortestForm(cmd *command) (form []string) {
 // Conflicts counts the attempts of jobs that had to be repeated.
 func (s *Server) Conflicts() int64 { return s.runner.Conflicts.Load() }
 
+// Predictions counts those that found IDs.
+func (s *Server) Predictions() int64 { return s.runner.Predictions.Load() }
+
 // Scouts counts the scouting passes that found something to read.
 func (s *Server) Scouts() int64 { return s.runner.Scouts.Load() }

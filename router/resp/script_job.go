@@ -71,6 +71,9 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 		}
 	}
 	j.submission.Writes = slices.ContainsFunc(steps, func(s step) bool { return s.script != nil && s.script.script.usuallyWrites() })
+	if len(steps) == 1 && steps[0].script != nil {
+		j.submission.Call = steps[0].script
+	}
 	req := keyRequest{job: j, wholeTag: true}
 	if len(keys) > 0 {
 		req.key = keys[0]
@@ -104,7 +107,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 	s.Done = func(err error) {
 		j.ctx = nil
 		j.tx = nil
-		j.body, j.keys, s.Keys = nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
+		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
 		j.err = err
 		respond(jobDone)
 	}

@@ -2,6 +2,9 @@ package resp_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -61,4 +64,38 @@ func TestAScriptDoesNotWaitForThoseOfAnotherUser(t *testing.T) {
 	redistest.Dial(t, addr).Send(script("auth ann secret; eval " + increment + " 1 shop/{42}"))
 	waittest.Until(t, "ann's script is queued", func() bool { return s.Jobs() == 1 })
 	exchange(t, redistest.Dial(t, addr), "auth bob secret; eval "+increment+" 1 bank/{42}", "+OK :1")
+}
+
+// C25. The calls name their keys in an argument, and one of those keys is not the user's.
+func TestAPredictionReadsOnlyKeysThatTheUserMayRead(t *testing.T) {
+	const calls, forbidden = 20, 10
+	m, g := newFakeStore(), guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{{
+		Name: access.DefaultUser, Anonymous: true, Grants: []*pdpb.Grant{{Prefix: []byte("job:own"), Read: true, Write: true}},
+	}}})
+	var secretReads atomic.Int32
+	s, addr := serve(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+		if string(r.GetGet().GetKey()) == "job:secret" {
+			secretReads.Add(1)
+		}
+		return nil
+	}}, func(c *resp.Config) { c.Guard = g })
+	var pipeline, want []string
+	for n := range calls {
+		id, reply := fmt.Sprint("own", n), fmt.Sprint(n)
+		if n == forbidden {
+			id, reply = "secret", "-NOPERM"
+		}
+		m.data.Put("job:"+id, fmt.Sprint(n))
+		pipeline = append(pipeline, "eval return(redis.call('get','job:'..ARGV[1])) 2 job:own-a job:own-b "+id)
+		want = append(want, reply)
+	}
+	c := redistest.Dial(t, addr)
+	waittest.Until(t, "calls share a round", func() bool {
+		exchange(t, c, strings.Join(pipeline, "; "), strings.Join(want, " "))
+		return s.Predictions() > 0
+	})
+	if n := secretReads.Load(); n > 0 {
+		t.Errorf("the forbidden key was read %d times", n)
+	}
 }

@@ -24,6 +24,13 @@ func (j *job) scout(ctx context.Context, tx *optimistic.Tx) error {
 	return err
 }
 
+// Function, Args and MayRead implement optimistic.Call.
+func (s *scriptCall) Function() any { return s.script }
+
+func (s *scriptCall) Args() [][]byte { return s.args }
+
+func (s *scriptCall) MayRead(key []byte) bool { return s.conn.caller.MayRead(key) }
+
 // permit checks the rights for the requests of a command, and returns the error reply or "". On trial
 // it needs only the right to read, whose check is not audited.
 func (j *job) permit(name string, requests ...keyRequest) string {
