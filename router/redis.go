@@ -3,7 +3,6 @@ package router
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"math"
 	"net"
 	"time"
@@ -36,16 +35,17 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	if err := r.joinRouters(registry); err != nil {
 		return err
 	}
+	encryption, err := r.config.TLS.ServerConfig()
+	if err != nil {
+		return err
+	}
 	protocol, err := resp.New(resp.Config{
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
 		Recorder: r.recorder, ShardOf: redisStore{s}.shardOf, OpenKill: r.config.AdminActions, Feed: redisStore{s}.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
+		TLS: encryption,
 	})
-	if err != nil {
-		return err
-	}
-	encryption, err := r.config.TLS.ServerConfig()
 	if err != nil {
 		return err
 	}
@@ -54,9 +54,6 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 		return err
 	}
 	l = r.connections.Track(l, load.Redis)
-	if encryption != nil {
-		l = tls.NewListener(l, encryption)
-	}
 	protocol.Register(registry)
 	r.redis = &redis{protocol, l}
 	r.frontends = append(r.frontends, r.redis)

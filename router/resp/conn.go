@@ -111,8 +111,10 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
 	ctx = guard.With(ctx, caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
-	c.readAhead = readAhead{from: countingReader{nc, &s.stats.bytesIn}, budget: &s.budget}
+	socket, from := inputOf(nc)
+	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
 	c.reader = newReader(&c.readAhead, &s.budget)
+	c.reader.socket = socket
 	c.stalled = make(chan struct{}, 1)
 	c.clientCtx, c.onClose = context.WithCancel(ctx)
 	c.stall = time.AfterFunc(time.Hour, func() {

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -232,11 +233,10 @@ func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
 	defer certified.Close()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
-			s, addr := serveOver(t, newFakeStore(), nil, func(l net.Listener) net.Listener {
-				if !secure {
-					return l
+			s, addr := serve(t, newFakeStore(), func(c *resp.Config) {
+				if secure {
+					c.TLS = &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12}
 				}
-				return tls.NewListener(l, &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12})
 			})
 			c, err := net.Dial("tcp", addr)
 			if err != nil {

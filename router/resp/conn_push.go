@@ -10,7 +10,7 @@ import (
 
 var errRevoked = errors.New("the user has lost the right to a subscription")
 
-// fill reads once. While a connection that gets pushes waits for input, a second goroutine owns the
+// fill reads input. While a connection that gets pushes waits for it, a second goroutine owns the
 // writer and sends them. So no push lands inside a reply, and other connections need no lock.
 func (c *conn) fill() error {
 	if c.subscriber != nil && !c.subscriber.Subscribed() {

@@ -34,13 +34,14 @@ func (b protocolError) Error() string { return "ERR Protocol error: " + string(b
 // so a header that announces a gigabyte costs nothing.
 type reader struct {
 	from      io.Reader
+	socket    *input // below from; may be nil
 	budget    *budget.Budget
 	limit     int    // bytes of one command
 	overLimit string // the reply to a larger one
 
 	buf        []byte
 	start, end int // what has been read and not looked at: buf[start:end]
-	last       int // how much the last read brought
+	last       int // how much the last fill brought
 	taken      int // how much reads have brought since the last milestone
 	milestones int // complete commands, and parts of maxReadBytes of one
 
@@ -97,7 +98,7 @@ func (r *reader) next() (q request, ok bool, err error) {
 	}
 }
 
-// fill reads once.
+// fill waits for input, and reads as much as has arrived and fits.
 func (r *reader) fill() error {
 	switch {
 	case r.start == r.end:
@@ -112,9 +113,26 @@ func (r *reader) fill() error {
 		copy(grown, r.buf)
 		r.buf = grown
 	}
+	r.last = 0
+	err := r.read()
+	if r.last == 0 {
+		return err
+	}
+	if r.socket != nil {
+		r.socket.noWait = true
+		for err == nil && r.end < len(r.buf) {
+			err = r.read()
+		}
+		r.socket.noWait = false
+	}
+	return nil // the next read meets the error again
+}
+
+// read reads once, and makes room for the next time.
+func (r *reader) read() error {
 	n, err := r.from.Read(r.buf[r.end:])
 	r.end += n
-	r.last = n
+	r.last += n
 	r.taken += n
 	if r.taken >= maxReadBytes {
 		r.taken = 0
@@ -124,9 +142,6 @@ func (r *reader) fill() error {
 		grown := make([]byte, 2*len(r.buf))
 		copy(grown, r.buf)
 		r.buf = grown
-	}
-	if n > 0 {
-		return nil
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package resp
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +32,8 @@ import (
 type Config struct {
 	// Store executes requests. Required.
 	Store Store
+	// TLS, if set, encrypts the connections that Serve accepts.
+	TLS *tls.Config
 	// Guard identifies clients and checks their rights. Nil: there are no users.
 	Guard *guard.Guard
 	// EditAccess changes users on behalf of one. It is required with a Guard.
@@ -210,6 +213,9 @@ func New(c Config) (*Server, error) {
 // Serve accepts connections until the listener is closed or Stop is called.
 // Requests live as long as ctx.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	if s.config.TLS != nil {
+		l = tls.NewListener(inputListener{l}, s.config.TLS)
+	}
 	for {
 		nc, err := l.Accept()
 		if err != nil {
