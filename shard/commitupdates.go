@@ -12,12 +12,18 @@ import (
 // appended. Raft tolerates late and lost messages.
 //
 // Raft also probes for lost entries with such appends. A heartbeat cannot do that, so it supersedes
-// none that refers to an entry beyond its commit index.
+// none that refers to an entry beyond its commit index. Under load each read round brings a new
+// probe with a fresh commit index, so an empty append keeps the age of the one that it replaces.
 //
 // This halves the messages of a group, and a follower wakes once per entry instead of twice.
 type commitUpdates struct {
-	held []Message // one for each peer at most
-	due  bool      // one of them cannot wait for another tick
+	held []heldAppend // one for each peer at most
+	due  bool         // one of them cannot wait for another tick
+}
+
+type heldAppend struct {
+	Message
+	ticked bool // it, or one that it replaced, was held at the last tick
 }
 
 // commitIsUrgent reports whether followers must learn of commits at once. A split waits for them,
@@ -29,13 +35,15 @@ func (n *commitUpdates) hold(m Message) bool {
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
 		return false
 	}
-	if i := slices.IndexFunc(n.held, func(h Message) bool { return supersedes(&m, &h) }); i >= 0 {
+	ticked := false
+	if i := slices.IndexFunc(n.held, func(h heldAppend) bool { return supersedes(&m, &h.Message) }); i >= 0 {
+		ticked = n.held[i].ticked
 		n.held = slices.Delete(n.held, i, i+1)
 	}
 	if m.Type == raftpb.MsgHeartbeat || len(m.Entries) > 0 {
 		return false
 	}
-	n.held = append(n.held, m)
+	n.held = append(n.held, heldAppend{Message: m, ticked: ticked})
 	return true
 }
 
@@ -46,9 +54,13 @@ func supersedes(m, held *Message) bool {
 	return m.Type == raftpb.MsgApp || held.Index <= m.Commit
 }
 
-// holdsOldCommit reports whether a deferred message commits an entry from before the last tick.
-func (r *Replica) holdsOldCommit() bool {
-	return slices.ContainsFunc(r.commitUpdates.held, func(m Message) bool { return r.AgeTicks(m.Commit) > 0 })
+// tick makes the deferred messages due if one was held at the last tick too, or commits an entry
+// from before it.
+func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
+	n.due = slices.ContainsFunc(n.held, func(h heldAppend) bool { return h.ticked || ageTicks(h.Commit) > 0 })
+	for i := range n.held {
+		n.held[i].ticked = true
+	}
 }
 
 // release appends the deferred messages to sends once they are due.
@@ -56,7 +68,9 @@ func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends
 	}
-	sends = append(sends, n.held...)
+	for i := range n.held {
+		sends = append(sends, n.held[i].Message)
+	}
 	clear(n.held)
 	n.held, n.due = n.held[:0], false
 	return sends

@@ -52,5 +52,5 @@ func (r *Replica) reviewFollowers() {
 		}
 	})
 	r.replicated.index = lowest
-	r.commitUpdates.due = r.holdsOldCommit()
+	r.commitUpdates.tick(r.AgeTicks)
 }

@@ -110,6 +110,29 @@ func TestReadRoundDoesNotDiscardAProbe(t *testing.T) {
 	}
 }
 
+// Follower b loses a whole window of appends. Each read round then brings a probe with a newer commit index.
+func TestProbesAreSentUnderReadsAndWrites(t *testing.T) {
+	x := newReplicating(t)
+	for range maxInflight {
+		x.put()
+		x.acknowledge(x.c)
+	}
+	probes := 0
+	for range 2 * MaxAgeTicks {
+		sent := slices.Concat(x.put(), x.acknowledge(x.c))
+		sent = append(sent, x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6})...)
+		sent = append(sent, x.tick()...)
+		for _, to := range receivers(sent, raftpb.MsgApp) {
+			if to == x.b {
+				probes++
+			}
+		}
+	}
+	if probes < 2 {
+		t.Errorf("%d probes in four ticks, want one at every second tick", probes)
+	}
+}
+
 func TestBusyFollowersLearnTheReplicatedIndex(t *testing.T) {
 	x, follower := newReplicating(t), newAlone(t)
 	var heartbeats []ident.PeerID

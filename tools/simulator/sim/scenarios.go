@@ -50,6 +50,9 @@ func (w *World) scenario() scenario {
 	if w.shape.moves {
 		return w.movingScenario()
 	}
+	if w.seed%4 == 1 && w.canLoseWindow() {
+		return scenario{name: "lost window", act: lostWindow}
+	}
 	if w.quorumLoss() {
 		p = pick(w, scenario{}, scenario{}, scenario{name: "majority log loss", act: majorityLogLoss}, scenario{name: "majority log loss", act: majorityLogLoss},
 			scenario{name: "without leader", act: withoutLeader}, scenario{name: "without later leader", act: withoutLaterLeader},

@@ -1,0 +1,67 @@
+package sim
+
+import (
+	"fmt"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
+)
+
+// canLoseWindow reports whether the shape suits lostWindow: reads need rounds, and the log must
+// outlast a window, or a snapshot would end the stall.
+func (w *World) canLoseWindow() bool {
+	s := &w.shape
+	return !s.early && !s.leases && !s.tinyLog && !s.largeValues && !s.quorumLoss && s.replicas >= 3
+}
+
+// lostWindow drops the appends to a follower without telling the leader, as a full queue does,
+// until Raft stops sending entries. Reads and writes go on without a pause, and the follower must
+// get entries again (R42).
+func lostWindow(w *World) {
+	w.advance(w.between(20*millisecond, 200*millisecond))
+	leader, followers := w.roles()
+	if leader == nil {
+		return
+	}
+	victim, term := followers[0], w.termOf(leader)
+	losing, lastEntryAt := true, w.now
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		if m.Shard != targetShard || l.to != victim.id || m.Message.Type != raftpb.MsgApp {
+			return deliver
+		}
+		if len(m.Message.Entries) > 0 {
+			lastEntryAt = w.now
+		}
+		if losing {
+			return drop
+		}
+		return deliver
+	}
+	defer w.network.heal()
+	deposed := func() bool { return w.leader(targetShard) != leader || w.termOf(leader) != term }
+	if !w.loadUntil(leader, 5*second, func() bool { return deposed() || w.now-lastEntryAt > 5*tick }) {
+		return
+	}
+	losing = false
+	healedAt := w.now
+	if !w.loadUntil(leader, 15*tick, func() bool { return deposed() || lastEntryAt > healedAt }) {
+		w.fail("store %v gets no entries of shard %v under load, %v after its appends were lost", victim.id, targetShard, w.now-healedAt)
+	}
+}
+
+// loadUntil writes and reads at a store several times in each tick, and reports whether holds became true.
+func (w *World) loadUntil(n *node, limit Time, holds func() bool) bool {
+	for end := w.now + limit; w.now < end && w.failure == ""; {
+		if holds() {
+			return true
+		}
+		for _, kind := range []operationKind{put, get} {
+			c := newClient(w, 1002)
+			c.pinnedStore = n.id
+			c.do(&operation{shard: targetShard, kind: kind, key: fmt.Sprint("1/", w.rng.IntN(w.shape.keys))}, func(*operation) {})
+		}
+		w.advance(w.between(2*millisecond, 4*millisecond))
+	}
+	return false
+}
