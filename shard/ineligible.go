@@ -31,11 +31,11 @@ func (r *Replica) mustNotCampaign() bool {
 }
 
 // Yield transfers leadership to an active voter on a store that may lead, if there is one.
-// Like Transfer it tries for one election timeout. It reports whether it has begun.
+// Like Transfer it tries for one election timeout, but the caller spaces the attempts. It reports whether it has begun.
 func (r *Replica) Yield(mayLead func(ident.StoreID) bool) bool {
 	if r.leaderTerm == 0 || r.departure.transferring() {
 		return false
 	}
 	transferee := r.chooseTransferee(func(p ident.PeerID) bool { return mayLead(p.Store()) })
-	return transferee != 0 && r.Transfer(transferee, r.conf.Index) == nil
+	return transferee != 0 && r.beginTransfer(transferee, r.conf.Index) == nil
 }

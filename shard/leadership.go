@@ -50,7 +50,7 @@ func (r *Replica) stepDown() {
 	r.heartbeats = heartbeats{}
 	r.splitting = splitting{}
 	r.lease.end()
-	r.departure.ticks, r.departure.target = 0, 0
+	r.departure.ticks, r.departure.pauseTicks, r.departure.target = 0, 0, 0
 	r.writes.abandon(r.lost(), r.notLeader())
 	r.reads.abandon(r.notLeader())
 }

@@ -179,7 +179,7 @@ func (r *Replica) Tick() {
 	r.reads.tick()
 	r.sending.tick()
 	r.maybeLeaveJoint()
-	r.departure.tick()
+	r.departure.tick(r.config.ElectionTicks)
 	r.ineligible.tick(r.leader != 0)
 	r.maybeTransfer()
 	r.node.Tick()

@@ -14,28 +14,49 @@ import (
 // so that its group need not wait for an election timeout. It first lets pending writes
 // finish, because stepping down would make their outcome unknown. A requested transfer works
 // the same way, with a target and a time limit.
+//
+// Writes are refused during an attempt, and the placement driver repeats its instruction with each
+// report. So a repetition does not extend an attempt, and a failed one is followed by a pause.
 type departure struct {
 	begun      bool
 	target     ident.PeerID // 0: any voter
 	ticks      int          // left for a transfer
+	pauseTicks int          // left until the next transfer may be requested
 	transferee ident.PeerID // the voter last asked to lead
 }
+
+// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may refuse
+// writes during the first, because its own limit began when the pending writes had finished.
+const transferPauseTimeouts = 4
 
 // transferring reports whether the replica should transfer its leadership.
 func (d *departure) transferring() bool { return d.begun || d.ticks > 0 }
 
-func (d *departure) tick() {
-	if d.ticks > 0 {
-		d.ticks--
+func (d *departure) tick(electionTicks int) {
+	d.pauseTicks = max(d.pauseTicks-1, 0)
+	if d.ticks == 0 {
+		return
 	}
+	d.ticks--
 	if d.ticks == 0 {
 		d.target = 0
+		d.pauseTicks = transferPauseTimeouts * electionTicks
 	}
 }
 
 // Transfer tries for one election timeout to make a voter the leader. It does nothing if the
 // configuration is joint (P-8) or its index is not confIndex. The error is for diagnosis only.
 func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
+	switch {
+	case r.departure.ticks > 0:
+		return fmt.Errorf("a transfer to replica %v is in progress", r.departure.target)
+	case r.departure.pauseTicks > 0:
+		return errors.New("the last transfer has just failed")
+	}
+	return r.beginTransfer(to, confIndex)
+}
+
+func (r *Replica) beginTransfer(to ident.PeerID, confIndex uint64) error {
 	switch {
 	case r.leaderTerm == 0 || to == r.id:
 		return nil

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // answeredTick passes a tick, and lets the followers respond to its heartbeats.
@@ -48,5 +49,35 @@ func TestFollowersLearnAtOnceThatAChangeIsCommitted(t *testing.T) {
 		if !slices.ContainsFunc(sent, func(m raftpb.Message) bool { return m.To == uint64(follower) && m.Commit == 13 }) {
 			t.Errorf("%v does not get the commit index with %v", follower, sent)
 		}
+	}
+}
+
+// The target responds to heartbeats but never campaigns, and the instruction arrives again at every tick.
+func TestARepeatedTransferLeavesTimeForWrites(t *testing.T) {
+	x := newReplicating(t)
+	attempts, refusing, longest, refused := 0, 0, 0, 0
+	ticks := 20 * x.config.ElectionTicks
+	for range ticks {
+		if x.Transfer(x.b, x.conf.Index) == nil {
+			attempts++
+		}
+		x.turn()
+		before := x.log.Last().Index
+		write := putProposal()
+		write.Done = func(*fsm.Proposal) {}
+		x.Propose(write)
+		x.turn()
+		x.acknowledge(x.b, x.c)
+		if x.log.Last().Index == before {
+			refused++
+			refusing++
+			longest = max(longest, refusing)
+		} else {
+			refusing = 0
+		}
+		x.answeredTick()
+	}
+	if attempts < 3 || longest > 2*x.config.ElectionTicks || refused > ticks/3 {
+		t.Errorf("%d attempts refused writes in %d of %d ticks, and for %d in a row", attempts, refused, ticks, longest)
 	}
 }
