@@ -19,6 +19,8 @@ func (w *World) canLoseWindow() bool {
 // until Raft stops sending entries. Reads and writes go on without a pause, and the follower must
 // get entries again (R42).
 func lostWindow(w *World) {
+	// Each tick must see a commit and a read round.
+	w.shape.latency, w.shape.workerDelay, w.shape.syncDelay = 500*microsecond, 100*microsecond, 500*microsecond
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
 	if leader == nil {
