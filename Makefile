@@ -45,8 +45,8 @@ PREFIX ?= /usr/local
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1 and 0.2: their interfaces keep working (docs/internals/compatibility.md).
-RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b
+# Releases 0.1, 0.2 and 0.3: their interfaces keep working (docs/internals/compatibility.md).
+RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
@@ -177,8 +177,10 @@ test: deps ## Run all tests of the module.
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
 	$(WITH_ROCKSDB) $(GOTEST) ./kvnode/rocks/... ./kvnode/cmd/...
 
-test-newest-rocksdb: ## The same with the newest supported RocksDB; skipped without micromamba.
-	@if [ -n '$(NEWEST_IF_AVAILABLE)' ]; then $(MAKE) test-rocksdb ROCKSDB=$(NEWEST_ROCKSDB); \
+test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and move data between the two; skipped without micromamba.
+	@set -e; if [ -n '$(NEWEST_IF_AVAILABLE)' ]; then \
+		ROCKSDB= $(WITH_ROCKSDB) $(GO) test -c -o .cache/system-rocksdb.test ./kvnode/rocks; \
+		MIRUVOR_ROCKS_OTHER="$(CURDIR)/.cache/system-rocksdb.test" $(MAKE) test-rocksdb ROCKSDB=$(NEWEST_ROCKSDB); \
 	else echo "test-newest-rocksdb: SKIPPED: RocksDB $(NEWEST_ROCKSDB) is NOT tested. Install micromamba." >&2; fi
 
 race: deps ## Run all but the longest tests under the race detector.
@@ -223,12 +225,12 @@ two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) 
 			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e; \
 	done
 
-# The commits take turns: stores first, stores last.
+# The commits take turns: stores first, stores last, stores in between.
 two-releases-short: ## The same in one order for each; skips a commit that the checkout lacks.
-	@set -e -- 123pr rp123; for commit in $(BEFORE); do \
+	@set -e -- 123pr rp123 r123p; for commit in $(BEFORE); do \
 		if git cat-file -e "$$commit^{commit}" 2>/dev/null; then $(MAKE) two-releases BEFORE=$$commit UPGRADES=TwoReleases/$$1; \
 		else echo "two-releases: SKIPPED: this checkout lacks $$commit, so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi; \
-		set -- $$2 $$1; \
+		set -- $$2 $$3 $$1; \
 	done
 
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.

@@ -26,6 +26,7 @@ const (
 	writer = "writer" // commits the script, prints what it did
 	holder = "holder" // opens the store, prints so, sits on it
 	filler = "filler" // creates spaces, and prints when it has used up the spares
+	namer  = "namer"  // prints the version of RocksDB
 )
 
 const scriptSeed = 7
@@ -40,6 +41,8 @@ func TestMain(m *testing.M) {
 		hold(os.Getenv(childDir))
 	case filler:
 		useUpSpares(os.Getenv(childDir))
+	case namer:
+		fmt.Println(rocks.Version())
 	}
 }
 
@@ -76,6 +79,10 @@ func write(dir string) {
 // pass makes a space, which must be empty whatever its family held before, uses
 // it and drops it.
 func pass(e *rocks.Engine) {
+	if rand.IntN(4) == 0 {
+		passImported(e)
+		return
+	}
 	passing, err := e.CreateSpace()
 	must(err)
 	fmt.Println("created", passing)
@@ -97,6 +104,17 @@ func pass(e *rocks.Engine) {
 		_, err = e.Recycle()
 		must(err)
 	}
+}
+
+// passImported makes a space from an ingested file, and drops it.
+func passImported(e *rocks.Engine) {
+	in, err := e.Import()
+	must(err)
+	must(in.Add([]byte("imported"), make([]byte, 1<<10)))
+	passing, err := in.Finish()
+	must(err)
+	fmt.Println("created", passing)
+	must(e.DropSpace(passing))
 }
 
 // scriptSpaces returns the two spaces of the script, which the first life
@@ -160,7 +178,12 @@ type child struct {
 
 func start(t *testing.T, role, dir string) *child {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
+	return startProgram(t, os.Args[0], role, dir)
+}
+
+func startProgram(t *testing.T, program, role, dir string) *child {
+	t.Helper()
+	cmd := exec.Command(program)
 	cmd.Env = append(os.Environ(), childRole+"="+role, childDir+"="+dir)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()

@@ -95,7 +95,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
 		"miruvor-pd": {"etcd records format 7", "feature level 7"},
 		"miruvor-kvnode": {
-			"RocksDB 7.", "log entries format 8", "log files format 1", "store records format 1",
+			"RocksDB ", "log entries format 8", "log files format 1", "store records format 1",
 			"applied state format 3", "database format 2",
 		},
 	} {
