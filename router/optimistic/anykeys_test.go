@@ -224,7 +224,7 @@ func TestAJobJoinsTheOldestQueueThatHoldsOneOfItsHashes(t *testing.T) {
 		for _, txn := range c.commits {
 			sizes = append(sizes, len(txn.ThenOps))
 		}
-		if slices.Sort(sizes); !slices.Equal(sizes, []int{1, 3}) || len(c.assigned.byUser) > 0 {
+		if slices.Sort(sizes); !slices.Equal(sizes, []int{1, 4}) || len(c.assigned.byUser) > 0 {
 			t.Errorf("the commits wrote %v keys, and these assignments remain: %v", sizes, c.assigned.byUser)
 		}
 	})

@@ -39,36 +39,41 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	e.typ = c.Record.Type
 	e.value = c.Record.Value
 	if c.Deleted || c.Op.Created {
-		e.expiryMs, e.newExpiry = 0, nil
+		e.expiryMs = 0
+		e.newExpiry, e.expiry = nil, nil
 	}
 	s.tx.nodes.apply(e.key, &c.Op.Changes, s.tx.savepoint.nodes)
 	return e, nil
 }
 
-// appendOps appends the writes of an entry with ops. The expiry goes last, or a time that passes
-// before the commit would delete the key under the later ops.
-func (e entry) appendOps(writes []*kvpb.TxnOp) []*kvpb.TxnOp {
+// appendOps appends the writes of a change with ops, the first of which gets the condition. The expiry
+// goes last, or a time that passes before the commit would delete the key under the later ops.
+func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kvpb.TxnOp {
 	if e.newValue {
 		remove := write.Write{Op: command.Delete, Key: e.key}
 		writes = append(writes, write.ToTxn(remove.Request()))
 	}
 	for _, op := range e.ops {
-		writes = append(writes, write.ToTxn(write.OpWrite(e.key, op.encoded, op.checksum)))
+		request := write.OpWrite(e.key, op.encoded, op.checksum)
+		request.GetGeneric().Condition = condition
+		condition = nil
+		writes = append(writes, write.ToTxn(request))
 	}
-	if e.exists && e.newExpiry != nil {
-		expire := write.Write{Op: command.Expire, Key: e.key, Expiry: e.newExpiry}
+	if e.exists && e.expiry != nil {
+		expire := write.Write{Op: command.Expire, Key: e.key, Expiry: e.expiry}
 		writes = append(writes, write.ToTxn(expire.Request()))
 	}
 	return writes
 }
 
-// opsRefused is the refusal of a commit with ops, which any one of its jobs may have caused.
+// opsRefused is the refusal of a commit with ops or conditions, which any one of its jobs may have caused.
 type opsRefused struct{ cause error }
 
 func (e opsRefused) Error() string { return e.cause.Error() }
 
 func (e opsRefused) Unwrap() error { return e.cause }
 
+// errRolledBack reaches only a job that was alone, whose writes have no conditions.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
 

@@ -27,23 +27,16 @@ type commit struct {
 
 // commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
 func (tx *Tx) commitRequest() commit {
-	var writes []*kvpb.TxnOp
-	for _, e := range tx.entries {
-		if len(e.ops) > 0 {
-			writes = e.appendOps(writes)
-		} else if e.written() {
-			w := e.write()
-			writes = append(writes, write.ToTxn(w.Request()))
-		}
-	}
+	writes := tx.accepted.writes
 	if len(writes) == 0 && tx.consistent() {
 		return commit{}
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
-	if tx.writes > 0 {
-		c.ops, c.small = true, false
-		c.txn.NonAtomic, c.txn.ElseOps = false, nil
+	c.ops = tx.accepted.ops
+	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
+	if c.ops || len(c.txn.Compare)+len(writes)+len(c.txn.ElseOps) > command.MaxBatch {
+		c.small, c.txn.ElseOps = false, nil
 	}
 	return c
 }
@@ -51,37 +44,20 @@ func (tx *Tx) commitRequest() commit {
 // commitAsPut returns a conditional put, if the attempt has only read and replaced one small string. That
 // costs the stores less than a Txn. But its failure lacks the shard's time, so another read must follow.
 func (tx *Tx) commitAsPut() (c commit, ok bool) {
-	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes {
+	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 {
 		return c, false
 	}
-	for key, e := range tx.entries {
-		w := e.write()
-		if !e.written() || len(e.ops) > 0 || w.Op != command.Put {
-			return c, false
-		}
-		w.Condition = conditionOf(tx.reads[key].GetResponse)
-		c = commit{put: w.Request(), hash: e.hash}
+	put := tx.accepted.writes[0].GetWrite().GetPut()
+	if put == nil {
+		return c, false
 	}
-	return c, true
-}
-
-// write returns one write with the effect of all writes to the entry.
-func (e entry) write() write.Write {
-	w := write.Write{Op: command.Put, Key: e.key, Value: e.value, Expiry: e.newExpiry}
-	switch {
-	case !e.exists:
-		w = write.Write{Op: command.Delete, Key: e.key}
-	case !e.newValue:
-		w.Op, w.Value = command.Expire, nil
-	case e.newExpiry == nil:
-		w.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
-	}
-	return w
+	put.Condition = conditionOf(tx.reads[string(put.Key)].GetResponse)
+	return commit{put: &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}, hash: partition.Of(put.Key)}, true
 }
 
 // comparison returns a commit without writes that succeeds if no key that was read has changed.
 func (tx *Tx) comparison() commit {
-	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}} // of the writes of a commit, only an op can be refused
+	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}}
 	seen, several, heads := false, false, false
 	for key, e := range tx.entries {
 		several = several || seen && e.hash != c.hash
@@ -131,6 +107,8 @@ func (r *Runner) send(c commit) error {
 		return kvpb.Error(d)
 	case !response.GetTxn().Succeeded:
 		return &conflict{hash: c.hash, reads: reads, answers: response.GetTxn().Answers}
+	case !c.txn.NonAtomic && !response.GetTxn().Applied:
+		return errRolledBack
 	}
 	return nil
 }
@@ -173,7 +151,7 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash, has
 		return kvpb.Error(d)
 	case !result.Response.GetTxn().Succeeded:
 		return &conflict{hash: hash}
-	case hasOps && !result.Response.GetTxn().Applied:
+	case !request.GetTxn().NonAtomic && !result.Response.GetTxn().Applied:
 		return errRolledBack
 	}
 	return nil

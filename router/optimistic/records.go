@@ -25,7 +25,7 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 		return nil, false, err
 	}
 	r = &keys.Record{Value: e.value, Expiry: s.tx.clock.expiryOf(e), Type: e.typ}
-	if !e.written() {
+	if !e.written {
 		r.Version = s.tx.reads[string(key)].Version
 	}
 	return r, false, nil
@@ -47,6 +47,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if p := &s.tx.savepoint; p.open {
 		p.entries = append(p.entries, e)
 	}
+	e.written = true
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
 	}
@@ -61,7 +62,7 @@ var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 // changed returns an entry after a change, with what the commit must write for it.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
-		return entry{key: e.key, hash: e.hash, blind: e.blind, newValue: true, newExpiry: never}
+		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}
 	}
 	e.exists = true
 	e.value = c.Record.Value
@@ -73,14 +74,16 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	}
 	switch {
 	case c.Record.Expiry == 0:
-		e.newExpiry = never
+		e.setExpiry(never)
 	case c.Expiry.Lifetime == command.For && s.tx.ttlStartsAtCommit(e.hash):
-		e.newExpiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: c.Expiry.Ms}}
+		e.setExpiry(&kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: c.Expiry.Ms}})
 	case c.Expiry.Timed():
-		e.newExpiry = expiryAt(c.Record.Expiry)
+		e.setExpiry(expiryAt(c.Record.Expiry))
 	}
 	return e
 }
+
+func (e *entry) setExpiry(to *kvpb.Expiry) { e.newExpiry, e.expiry = to, to }
 
 // Version is zero: only the commit assigns versions.
 func (*records) Version() uint64 { return 0 }

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -94,7 +95,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 // Seen returns whether a key that the job has used exists, and its version unless the round has written it.
 func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	e := tx.entries[string(key)]
-	if !e.exists || e.written() {
+	if !e.exists || e.written {
 		return &kvpb.GetResponse{Found: e.exists}
 	}
 	return &kvpb.GetResponse{Found: true, Version: tx.reads[string(key)].Version}
@@ -123,9 +124,6 @@ func (tx *Tx) CopyExpiry(from, to []byte) error {
 		return nil
 	}
 	e.expiryMs = source.expiryMs
-	e.newExpiry = source.newExpiry
-	if e.newExpiry == nil {
-		e.newExpiry = expiryAt(source.expiryMs)
-	}
+	e.setExpiry(cmp.Or(source.newExpiry, expiryAt(source.expiryMs)))
 	return tx.store(e)
 }

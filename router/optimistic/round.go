@@ -200,11 +200,12 @@ func (r *round) runJobs(tx *Tx) error {
 		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
 		if err == nil {
+			tx.accept()
 			last = j
 			r.jobs = append(r.jobs, j)
 			continue
 		}
-		if errors.Is(err, tx.limit.err) && len(r.jobs) > 0 {
+		if (errors.Is(err, tx.limit.err) || errors.Is(err, errNoMemory)) && len(r.jobs) > 0 {
 			tx.rollBack()
 			break // it may fit alone
 		}

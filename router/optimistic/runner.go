@@ -1,9 +1,9 @@
 // Package optimistic runs functions over any keys as transactions (T8, X17).
 //
 // A function reads from the shards (fetch.go) and writes to memory (tx.go), through the shards' own
-// evaluator (records.go). One Txn then compares the versions that were read and stores the final
-// state of each key (commit.go). After a conflict the function runs again. A function acts at one
-// moment, both in what it reads (validate.go) and in its TTLs (clock.go).
+// evaluator (records.go). One Txn then compares the versions that were read and stores what
+// each function has changed (changes.go, commit.go). After a conflict the function runs again.
+// A function acts at one moment, both in what it reads (validate.go) and in its TTLs (clock.go).
 //
 // Of a collection it holds the head and the nodes that its ops have needed (collection_nodes.go), and
 // the commit repeats the ops that changed it (collection_ops.go).

@@ -32,7 +32,7 @@ func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
 	for _, e := range slices.Backward(tx.savepoint.entries) {
-		if e.blind && !e.written() { // it was not used before
+		if e.blind && !e.written { // it was not used before
 			tx.forget(e.key)
 		} else if err := tx.store(e); err != nil {
 			return err

@@ -127,7 +127,7 @@ func (r *round) awaitTurn(tx *Tx) (claimed partition.Hash, ok bool) {
 		return 0, true
 	}
 	for _, e := range tx.entries {
-		if e.written() && !awaitAll(r.runner.claims.before(r.turn.id, e.hash), r.deadline) {
+		if e.written && !awaitAll(r.runner.claims.before(r.turn.id, e.hash), r.deadline) {
 			return e.hash, false
 		}
 	}

@@ -26,22 +26,24 @@ const (
 // limit bounds the size of a Tx.
 type limit struct {
 	keys int
-	err  error
+	// parts bounds two for each key and one for each key that an earlier job has changed.
+	parts int
+	err   error
 }
 
 var (
 	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key.
-	smallTx = newLimit(500)
+	smallTx = newLimit(500, 1000)
 	// A round takes no further jobs beyond sharedTx. That is room for a few hundred scripts of a job queue.
-	sharedTx = newLimit(2000)
-	largeTx  = newLimit(MaxKeys)
+	sharedTx = newLimit(2000, command.MaxTxnOps)
+	largeTx  = newLimit(MaxKeys, command.MaxTxnOps)
 
 	errLocated  = errors.New("the job has shown its first key")
 	errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
 )
 
-func newLimit(keys int) *limit {
-	return &limit{keys, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
+func newLimit(keys, parts int) *limit {
+	return &limit{keys, parts, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
 		"the transaction uses more than %d keys or writes more than %d bytes, or changes collections too often; nothing was written: split it", keys, maxCommitBytes)}
 }
 
@@ -57,9 +59,9 @@ func (tx *Tx) limitAfter(jobs int) *limit {
 }
 
 func (l *limit) allows(keys int, s size) bool {
-	parts := 2*keys + s.writes
-	return keys <= l.keys && parts <= command.MaxTxnOps &&
-		s.commitBytes <= maxCommitBytes && s.commitBytes+(keys+s.writes)*framingBytes <= command.MaxBatchBytes
+	writes := s.writes + s.acceptedKeys
+	return keys <= l.keys && 2*keys+s.acceptedKeys <= l.parts && 2*keys+writes <= command.MaxTxnOps &&
+		s.commitBytes <= maxCommitBytes && s.commitBytes+(keys+writes)*framingBytes <= command.MaxBatchBytes
 }
 
 // size is what entries take beyond what any entry does.
@@ -67,17 +69,20 @@ type size struct {
 	commitBytes int
 	writes      int // that collections add to the commit
 	headBytes   int // of changed collections
+	// acceptedKeys counts the keys that earlier jobs have changed, once for each job.
+	acceptedKeys int
 }
 
 // replacing returns the size after an entry has changed.
 func (s size) replacing(old, e *entry) size {
 	before, after := old.size(), e.size()
-	return size{
-		s.commitBytes + after.commitBytes - before.commitBytes, s.writes + after.writes - before.writes, s.headBytes + after.headBytes - before.headBytes,
-	}
+	s.commitBytes += after.commitBytes - before.commitBytes
+	s.writes += after.writes - before.writes
+	s.headBytes += after.headBytes - before.headBytes
+	return s
 }
 
-func (s size) memory() int { return s.commitBytes + s.writes*opOverhead + s.headBytes }
+func (s size) memory() int { return s.commitBytes + (s.writes+s.acceptedKeys)*opOverhead + s.headBytes }
 
 // Tx is the state of the keys as the jobs of a round see and change it.
 type Tx struct {
@@ -91,6 +96,7 @@ type Tx struct {
 	clock       clock
 	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
+	accepted  changes
 	nodes     nodes
 	scout     scout
 	predicted []any         // functions; see predict.go
@@ -153,22 +159,24 @@ type entry struct {
 	value    []byte // of a collection: its head
 	expiryMs uint64 // read it through clock.expiryOf
 
-	newValue  bool // what the shard holds was deleted or overwritten
-	newExpiry *kvpb.Expiry
-	ops       []sentOp // that have changed the key since
-	opBytes   int
+	written   bool         // by any job of the round
+	newExpiry *kvpb.Expiry // the last that one of them has set
+	change
 }
 
-func (e entry) written() bool { return e.newValue || e.newExpiry != nil || len(e.ops) > 0 }
-
 func (e *entry) size() size {
+	s := size{commitBytes: 2 * len(e.key)}
+	if e.written && e.typ != collection.String {
+		s.headBytes = len(e.value)
+	}
 	switch {
 	case len(e.ops) > 0: // with a deletion before them, and an expiry after them
-		return size{3*len(e.key) + e.opBytes, len(e.ops) + 1, len(e.value)}
+		s.commitBytes += len(e.key) + e.opBytes
+		s.writes = len(e.ops) + 1
 	case e.newValue:
-		return size{commitBytes: 2*len(e.key) + len(e.value)}
+		s.commitBytes += len(e.value)
 	}
-	return size{commitBytes: 2 * len(e.key)}
+	return s
 }
 
 func newTx(r *Runner) *Tx {
@@ -347,6 +355,7 @@ func (tx *Tx) reset() {
 	tx.runner.config.Budget.Release(budget.Cost(tx.held))
 	tx.readBytes = 0
 	tx.size = size{}
+	tx.accepted = changes{}
 	tx.nodes = nodes{}
 	tx.scout = scout{}
 	tx.predicted = nil
