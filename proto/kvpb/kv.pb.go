@@ -6544,6 +6544,9 @@ type WatchResponse struct {
 	StateBegins bool `protobuf:"varint,3,opt,name=state_begins,json=stateBegins,proto3" json:"state_begins,omitempty"`
 	// With this message the changes add up to a state that is no older than the call.
 	StateComplete bool `protobuf:"varint,4,opt,name=state_complete,json=stateComplete,proto3" json:"state_complete,omitempty"`
+	// Set on the messages of a resumed watch until all its shards have answered, and it has sent every
+	// write that was acknowledged before the call. The first message without it has a token.
+	CatchingUp    bool `protobuf:"varint,5,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6602,6 +6605,13 @@ func (x *WatchResponse) GetStateBegins() bool {
 func (x *WatchResponse) GetStateComplete() bool {
 	if x != nil {
 		return x.StateComplete
+	}
+	return false
+}
+
+func (x *WatchResponse) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
 	}
 	return false
 }
@@ -9759,12 +9769,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\x12\x1d\n" +
 	"\n" +
 	"with_state\x18\x06 \x01(\bR\twithState\x12\x1b\n" +
-	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\"\xad\x01\n" +
+	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\"\xce\x01\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.miruvor.kv.v1.ChangeR\achanges\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12!\n" +
 	"\fstate_begins\x18\x03 \x01(\bR\vstateBegins\x12%\n" +
-	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\"I\n" +
+	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\x12\x1f\n" +
+	"\vcatching_up\x18\x05 \x01(\bR\n" +
+	"catchingUp\"I\n" +
 	"\x0eWatchesRequest\x127\n" +
 	"\bcontrols\x18\x01 \x03(\v2\x1b.miruvor.kv.v1.WatchControlR\bcontrols\"\x88\x01\n" +
 	"\fWatchControl\x12\x0e\n" +

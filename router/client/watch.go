@@ -7,10 +7,6 @@ import (
 	"iter"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -27,6 +23,9 @@ type Watch struct {
 	ResumeToken []byte
 	// KeysOnly leaves the values out.
 	KeysOnly bool
+	// ReportOutages adds [EventInterrupted] and [EventCaughtUp], which tell when the events so far may
+	// be out of date.
+	ReportOutages bool
 }
 
 // EventKind says what an [Event] reports.
@@ -42,16 +41,22 @@ const (
 	EventReset
 	// EventReady says that the watch is established, and the state complete. No write after it is missed.
 	EventReady
-	// EventProgress has nothing but a newer ResumeToken.
+	// EventProgress has nothing but a newer ResumeToken. None comes during an outage.
 	EventProgress
+	// EventInterrupted begins an outage, and has its Cause: changes may be missing until [EventCaughtUp].
+	// Those of available shards can still arrive. It needs Watch.ReportOutages.
+	EventInterrupted
+	// EventCaughtUp ends an outage, or the start from a ResumeToken. All shards have answered, and each
+	// write that was acknowledged before the watch reconnected is yielded. It needs Watch.ReportOutages.
+	EventCaughtUp
 )
 
 // String is the kind's name in lower case, such as "put".
 func (k EventKind) String() string {
-	if k < EventPut || k > EventProgress {
+	if k < EventPut || k > EventCaughtUp {
 		return "unknown"
 	}
-	return [...]string{"put", "delete", "expire", "reset", "ready", "progress"}[k-EventPut]
+	return [...]string{"put", "delete", "expire", "reset", "ready", "progress", "interrupted", "caught_up"}[k-EventPut]
 }
 
 // Event is a change of a key, or a step of the watch itself.
@@ -63,6 +68,8 @@ type Event struct {
 	Command string
 	// ResumeToken, if not nil, resumes exactly after this event. One comes within a second of a change.
 	ResumeToken []byte
+	// Cause is the error that has interrupted the watch, in an [EventInterrupted].
+	Cause error
 }
 
 // ErrHistoryGone matches the error of a watch that cannot go on without a gap. Watch again without
@@ -73,20 +80,29 @@ var ErrHistoryGone = errors.New("history gone")
 // until ctx ends or the loop is left. The cluster must be at feature level 5 or higher.
 //
 // Once a router has answered, the watch outlasts failures of routers and stores: it reconnects for
-// as long as it takes, and tells Options.Log. An error ends the iteration. It is that of ctx, a
-// refusal such as PERMISSION_DENIED, or [ErrHistoryGone].
+// as long as it takes. It tells Options.Log of each outage, and the loop if ReportOutages is set.
+// An error ends the iteration. It is that of ctx, a refusal such as PERMISSION_DENIED, or [ErrHistoryGone].
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		s := &watcher{client: c, yield: yield, since: time.Now(), request: &kvpb.WatchRequest{
 			Key: w.Key, Prefix: w.Prefix, Start: w.Start, End: w.End, WithState: w.WithState, ResumeToken: w.ResumeToken, KeysOnly: w.KeysOnly,
 		}}
+		s.reportOutages, s.behind = w.ReportOutages, len(w.ResumeToken) > 0
 		for {
 			err := s.run(ctx)
 			if err == nil {
 				return
 			}
-			if failed := explainWatch(ctx, err); !s.prepareRetry(ctx, failed) {
+			failed := explainWatch(ctx, err)
+			if !s.mayRetry(ctx, failed) {
 				yield(Event{}, failed)
+				return
+			}
+			if !s.beginOutage(failed) {
+				return
+			}
+			if !s.prepareRetry(ctx, failed) {
+				yield(Event{}, explain(ctx, ctx.Err()))
 				return
 			}
 		}
@@ -101,9 +117,13 @@ type watcher struct {
 	router  *endpoint // of the last attempt
 	since   time.Time // of the call
 
+	reportOutages bool
+	interrupted   time.Time // when the present outage began; zero without one
+	behind        bool      // since an outage or a start from a token, it has not caught up
+
 	established bool // a router has answered
 	ready       bool // EventReady was yielded, after the last EventReset
-	attempts    int  // since the last message
+	attempts    int  // since it last caught up
 
 	// A new stream repeats the changes after the token. recent has the newest version of each key
 	// that this stream has sent since, and repeats those that earlier streams have yielded beyond it.
@@ -123,8 +143,11 @@ func (s *watcher) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.established, s.attempts = true, 0
+		s.established = true
 		if !s.deliver(m) {
+			return nil
+		}
+		if len(m.ResumeToken) > 0 && !m.CatchingUp && !s.endOutage() {
 			return nil
 		}
 	}
@@ -164,6 +187,9 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 	if len(s.repeats) > 0 { // the token lies before events that were yielded
 		return last.Kind == 0 || s.yield(last, nil)
 	}
+	if last.Kind == 0 && m.CatchingUp { // the shards may not have answered
+		return true
+	}
 	if last.Kind == 0 {
 		last.Kind = EventProgress
 	}
@@ -197,59 +223,4 @@ func eventOf(c *kvpb.Change) Event {
 	case kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ChangeKind_CHANGE_KIND_UNSPECIFIED:
 	}
 	return e
-}
-
-// watchPauseFactor stretches the backoff to a second at most: thousands of watches fail together.
-const watchPauseFactor = 10
-
-// prepareRetry waits before the next stream. It returns false if the error is final.
-func (s *watcher) prepareRetry(ctx context.Context, failed *Error) bool {
-	switch {
-	case ctx.Err() != nil:
-		return false
-	case errors.Is(failed, ErrHistoryGone) && s.request.WithState:
-		s.request.ResumeToken = nil
-	case !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_CONNECTION_LOST:
-		return false
-	case !s.established && time.Since(s.since) > s.client.options.Timeout:
-		return false
-	}
-	if s.attempts == 0 && s.established {
-		s.client.options.Log.Warn("a watch was interrupted, and reconnects", "router", s.router.addr, "cause", failed)
-	}
-	for key, version := range s.repeats {
-		s.recent = withNewest(s.recent, key, version)
-	}
-	s.recent, s.repeats = nil, s.recent
-	wait := pauseAfter(s.attempts) * watchPauseFactor
-	s.attempts++
-	if !sleep(ctx, wait, time.Now().Add(time.Hour)) {
-		*failed = *explain(ctx, ctx.Err())
-		return false
-	}
-	return true
-}
-
-func withNewest(versions map[string]uint64, key string, version uint64) map[string]uint64 {
-	if versions == nil {
-		versions = map[string]uint64{}
-	}
-	versions[key] = max(versions[key], version)
-	return versions
-}
-
-// explainWatch is explain for a stream that has no end of its own, so that any end is a lost
-// connection. Proxies end streams with all sorts of codes.
-func explainWatch(ctx context.Context, err error) *Error {
-	switch code := status.Code(err); {
-	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
-		return explain(ctx, err)
-	case errors.Is(err, callstream.ErrClosed):
-		return failure(err, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
-	case code == codes.Unimplemented:
-		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
-	case code == codes.Unauthenticated, code == codes.PermissionDenied:
-		return explain(ctx, err)
-	}
-	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
 }

@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -31,10 +33,13 @@ type watchStreams struct {
 	closed  bool
 }
 
-// watchStream is one call of KV.Watches. A goroutine sends for it and another receives.
+// watchStream is one call of KV.Watches. One goroutine sends for it, one receives, and one checks the
+// router's health while it is silent.
 type watchStream struct {
 	owner  *watchStreams
+	conn   *grpc.ClientConn
 	cancel context.CancelFunc
+	heard  atomic.Bool   // a message since the last health check
 	due    chan struct{} // there are controls
 
 	lastID        uint64
@@ -85,9 +90,10 @@ func (p *watchStreams) open() (err error) {
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &watchStream{owner: p, cancel: cancel, due: make(chan struct{}, 1), subscriptions: map[uint64]*subscription{}}
+	s := &watchStream{owner: p, conn: p.conn, cancel: cancel, due: make(chan struct{}, 1), subscriptions: map[uint64]*subscription{}}
 	p.current = s
-	go func() { s.fail(s.receive(ctx, kvpb.NewKVClient(p.conn))) }()
+	go func() { s.fail(s.receive(ctx)) }()
+	go s.checkHealth(ctx)
 	return nil
 }
 
@@ -115,8 +121,8 @@ func notify(c chan struct{}) {
 
 type watchWire = grpc.BidiStreamingClient[kvpb.WatchesRequest, kvpb.WatchesResponse]
 
-func (s *watchStream) receive(ctx context.Context, kv kvpb.KVClient) error {
-	wire, err := kv.Watches(ctx)
+func (s *watchStream) receive(ctx context.Context) error {
+	wire, err := kvpb.NewKVClient(s.conn).Watches(ctx)
 	if err != nil {
 		return err
 	}
@@ -126,7 +132,25 @@ func (s *watchStream) receive(ctx context.Context, kv kvpb.KVClient) error {
 		if err != nil {
 			return err
 		}
+		s.heard.Store(true)
 		s.dispatch(response.Messages)
+	}
+}
+
+// checkHealth ends the stream when its router is unresponsive, which gRPC's keepalive would notice
+// only after 13 s. It also closes the connection, because a new one may get through.
+func (s *watchStream) checkHealth(ctx context.Context) {
+	alive := func(ctx context.Context) error { return check(ctx, s.conn) }
+	err := callstream.WatchHealth(ctx, alive, &s.heard, func() bool { return true })
+	s.owner.mu.Lock()
+	unresponsive := errors.Is(err, callstream.ErrStill) && s.owner.current == s
+	if unresponsive {
+		s.owner.conn, s.owner.current = nil, nil
+	}
+	s.owner.mu.Unlock()
+	if unresponsive {
+		s.fail(err)
+		_ = s.conn.Close() // it fails only if closed already
 	}
 }
 

@@ -20,13 +20,14 @@ const (
 
 // sendEvents sends the events in as few messages as they fit, the last one with the token. Clients
 // that do not read can fill the budget for good, so it prefers free messages while that is scarce.
-func (w *watch) sendEvents(events []*event, token []byte) error {
+func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {
 	for {
 		n, bytes := fitting(events, maxMessageBytes)
 		if bytes > freeMessageBytes && w.sink.Budget.Scarce() {
 			n, bytes = fitting(events, freeMessageBytes)
 		}
 		if n == len(events) {
+			w.catchingUp = w.catchingUp && !reachesTarget
 			return w.sendMessage(events, bytes, token)
 		}
 		if err := w.sendMessage(events[:n], bytes, nil); err != nil {
@@ -67,7 +68,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 		w.sink.Budget.Release(charged)
 		return kvpb.Error(d)
 	}
-	m.ResumeToken = token
+	m.ResumeToken, m.CatchingUp = token, w.catchingUp
 	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
 	w.stateBegins, w.incomplete = false, w.incomplete && token == nil
 	if err := w.send(m, charged); err != nil {

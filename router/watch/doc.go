@@ -14,6 +14,7 @@
 //	to change                                     edit
 //	which keys a request selects                  selection.go
 //	how a watch begins; its state                 start.go
+//	how it resumes; when it has caught up         resume.go
 //	queues; catching up; when a token is sent     watch.go, parts.go
 //	messages, their memory; reading values        deliver.go; values.go
 //	following a shard; the pages that are kept    cursor.go; ring.go

@@ -23,8 +23,8 @@ type part struct {
 	verified bool
 	// listed: it is in watch.ahead.
 	listed bool
-	// until is the version at which the state is complete. The part does not go live before,
-	// because nothing would tell it when a cursor passes that.
+	// until is the version at which the state is complete, or a resumed watch has caught up. The part does
+	// not go live before, because nothing would tell it when a cursor passes that.
 	until uint64
 }
 

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -16,7 +17,7 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 	if len(r.ResumeToken) > 0 {
 		return w.resume(r.ResumeToken)
 	}
-	now, err := w.now()
+	now, err := w.now(w.ctx)
 	if err != nil {
 		return err
 	}
@@ -40,47 +41,6 @@ func partsAt(marks []mark, verified bool) []part {
 	return parts
 }
 
-// maxVerifyTime is how long an unavailable shard holds up the first message of a resumed watch.
-const maxVerifyTime = time.Second
-
-// resume takes the positions of a token, and sends it back as the first message. The changes after
-// it may fill several messages, of which only the last has a token.
-func (w *watch) resume(token []byte) error {
-	marks, d := parseToken(token, w.cluster, &w.selection)
-	if d != nil {
-		return kvpb.Error(d)
-	}
-	if d := w.bind(func([]part) []part { return partsAt(marks, false) }); d != nil {
-		return kvpb.Error(d)
-	}
-	if err := w.verify(); err != nil {
-		return err
-	}
-	return w.sendEvents(nil, token)
-}
-
-// verify waits until the stores have accepted the positions. A token that is too old then fails
-// before the first message, while an HTTP status can still say so.
-func (w *watch) verify() error {
-	late := time.After(maxVerifyTime)
-	for {
-		if _, d := w.catchUp(0); d != nil {
-			return kvpb.Error(d)
-		}
-		w.mu.Lock()
-		err, verified := w.err, !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified })
-		w.mu.Unlock()
-		if err != nil || verified {
-			return err
-		}
-		select {
-		case <-w.wake:
-		case <-late:
-			return nil
-		}
-	}
-}
-
 const (
 	// maxPositionReads bounds the shards that one watch asks at once.
 	maxPositionReads = 32
@@ -89,14 +49,14 @@ const (
 )
 
 // now returns the present position of each shard.
-func (w *watch) now() ([]mark, error) {
+func (w *watch) now(ctx context.Context) ([]mark, error) {
 	for retries := 0; ; retries++ {
 		shards, d := w.hub.shards(w.selection.hashes)
 		if d != nil {
 			return nil, kvpb.Error(d)
 		}
 		marks := make([]mark, len(shards))
-		reads, ctx := errgroup.WithContext(guard.Trusted(w.ctx))
+		reads, ctx := errgroup.WithContext(guard.Trusted(ctx))
 		reads.SetLimit(maxPositionReads)
 		for i := range marks {
 			marks[i].hashes = intersection(shards[i], w.selection.hashes)
@@ -131,25 +91,31 @@ func (w *watch) sendState(first []mark) error {
 		if err := w.failure(); err != nil || len(events) == 0 {
 			return err
 		}
-		return w.sendEvents(events, nil)
+		return w.sendEvents(events, nil, false)
 	})
 	if err != nil {
 		return err
 	}
-	second, err := w.now()
+	second, err := w.now(w.ctx)
 	if err != nil {
 		return err
 	}
-	ranges := make([]partition.Range, len(second))
-	for i := range second {
-		ranges[i] = second[i].hashes
+	return w.aimAt(second)
+}
+
+// aimAt sets the positions at which the state is complete, or a resumed watch has caught up.
+func (w *watch) aimAt(target []mark) error {
+	ranges := make([]partition.Range, len(target))
+	for i := range target {
+		ranges[i] = target[i].hashes
 	}
 	d := w.bind(func(parts []part) []part {
-		return cut(parts, ranges, func(p *part, i int) { p.until = second[i].version })
+		return cut(parts, ranges, func(p *part, i int) { p.until = target[i].version })
 	})
 	if d != nil {
 		return kvpb.Error(d)
 	}
+	w.hasTarget = true
 	return nil
 }
 

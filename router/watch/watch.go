@@ -65,8 +65,12 @@ type watch struct {
 	releaseQuota  func()
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
-	lastToken               time.Time
-	tokenTimer              *tokenTimer // nil unless changes were sent after the last token
+	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
+	catchingUp bool
+	// hasTarget is set from aimAt until the parts have reached those positions.
+	hasTarget  bool
+	lastToken  time.Time
+	tokenTimer *tokenTimer // nil unless changes were sent after the last token
 }
 
 const (
@@ -183,6 +187,8 @@ type delivery struct {
 	events []*event
 	token  *[]byte // from tokenBuffers; nil if none is due
 	ending error   // follows them
+	// reachesTarget: with its token the state is complete, or a resumed watch has caught up.
+	reachesTarget bool
 }
 
 // flush sends what is queued, and a token if one is due.
@@ -203,6 +209,11 @@ func (w *watch) take(now time.Time) delivery {
 	due.events = w.queue
 	w.queue, w.queuedBytes = w.spare, 0
 	w.reviewAhead()
+	if w.hasTarget && !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified || p.version < p.until }) {
+		w.hasTarget = false
+		w.tokenDue = true
+		due.reachesTarget = true
+	}
 	if w.wantsToken(len(due.events) > 0, now) {
 		due.token = w.token()
 		w.tokenDue = false
@@ -230,7 +241,7 @@ func (w *watch) deliver(due delivery) error {
 		defer tokenBuffers.Put(due.token)
 	}
 	if len(due.events) > 0 || token != nil {
-		if err := w.sendEvents(due.events, token); err != nil {
+		if err := w.sendEvents(due.events, token, due.reachesTarget); err != nil {
 			return err
 		}
 		w.scheduleToken(token != nil, due.at)
@@ -243,7 +254,7 @@ func (w *watch) deliver(due delivery) error {
 // wantsToken needs mu.
 func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	if w.incomplete {
-		return !slices.ContainsFunc(w.parts, func(p part) bool { return p.version < p.until })
+		return !w.hasTarget
 	}
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }

@@ -175,7 +175,7 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 	}
 	options := client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret}
 	if e.warnings != nil {
-		options.Log = slog.New(slog.NewTextHandler(e.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		options.Log = slog.New(slog.NewTextHandler(e.warnings, nil))
 	}
 	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
 	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED {

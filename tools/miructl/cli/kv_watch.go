@@ -27,7 +27,10 @@ interrupted. Each line is "put<TAB>key<TAB>value", "delete<TAB>key" or
 and already replaced. A write to a collection is "change<TAB>key<TAB>type<TAB>command",
 without elements. With --with-state, the lines "reset" and "ready" enclose
 the present records. With -o json, one object per line; some have a token for
---resume-token.`,
+--resume-token.
+
+The watch outlasts outages, and logs their beginning and end to standard error.
+With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if e.output == outputYAML {
@@ -55,6 +58,7 @@ the present records. With -o json, one object per line; some have a token for
 	flags.StringVar(&end, "end", "", "only keys below this one")
 	flags.BoolVar(&w.WithState, "with-state", false, "print the present records first, and again if changes were missed")
 	flags.BoolVar(&w.KeysOnly, "keys-only", false, "leave the values out")
+	flags.BoolVar(&w.ReportOutages, "report-outages", false, "print when the watch is interrupted, and when it has caught up")
 	flags.StringVar(&token, "resume-token", "", "continue an earlier watch of the same keys")
 	flags.Uint64Var(&limit, "limit", 0, "stop after this many changes and records (default never)")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "start")
@@ -74,6 +78,7 @@ type eventView struct {
 	VersionText  uint64  `json:"version_text,string,omitempty"`
 	Expires      string  `json:"expires,omitempty"`
 	ResumeToken  string  `json:"resume_token,omitempty"`
+	Cause        string  `json:"cause,omitempty"`
 }
 
 func viewEvent(e client.Event, keysOnly bool) eventView {
@@ -84,6 +89,9 @@ func viewEvent(e client.Event, keysOnly bool) eventView {
 	}
 	if e.Kind == client.EventPut && !keysOnly && !e.ValueOmitted && e.Type == client.TypeString {
 		v.Value = new(kvtext.Escape(e.Value))
+	}
+	if e.Cause != nil {
+		v.Cause = e.Cause.Error()
 	}
 	return v
 }

@@ -1,0 +1,90 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// explainWatch is explain for a stream that has no end of its own, so that any end is a lost
+// connection. Proxies end streams with all sorts of codes.
+func explainWatch(ctx context.Context, err error) *Error {
+	switch code := status.Code(err); {
+	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
+		return explain(ctx, err)
+	case errors.Is(err, callstream.ErrClosed):
+		return failure(err, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
+	case code == codes.Unimplemented:
+		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
+	case code == codes.Unauthenticated, code == codes.PermissionDenied:
+		return explain(ctx, err)
+	}
+	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
+}
+
+// mayRetry reports whether another stream can continue the watch.
+func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
+	switch {
+	case ctx.Err() != nil:
+		return false
+	case errors.Is(failed, ErrHistoryGone):
+		return s.request.WithState
+	case !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_CONNECTION_LOST:
+		return false
+	}
+	return s.established || time.Since(s.since) <= s.client.options.Timeout
+}
+
+// beginOutage tells of the first failure since the watch last caught up, and reports whether to go on.
+func (s *watcher) beginOutage(failed *Error) bool {
+	if !s.established || !s.interrupted.IsZero() {
+		return true
+	}
+	s.interrupted, s.behind = time.Now(), true
+	s.client.options.Log.Warn("a watch was interrupted, and reconnects", "router", s.router.addr, "cause", failed)
+	return !s.reportOutages || s.yield(Event{Kind: EventInterrupted, Cause: failed}, nil)
+}
+
+// endOutage follows a message that leaves the watch up to date, and reports whether to go on.
+func (s *watcher) endOutage() bool {
+	s.attempts = 0
+	if !s.behind {
+		return true
+	}
+	if !s.interrupted.IsZero() {
+		s.client.options.Log.Info("a watch has caught up", "router", s.router.addr, "after", time.Since(s.interrupted).Round(time.Millisecond))
+	}
+	s.interrupted, s.behind = time.Time{}, false
+	return !s.reportOutages || s.yield(Event{Kind: EventCaughtUp}, nil)
+}
+
+// watchPauseFactor stretches the backoff to a second at most: thousands of watches fail together.
+const watchPauseFactor = 10
+
+// prepareRetry waits before the next stream. It returns false if ctx has ended.
+func (s *watcher) prepareRetry(ctx context.Context, failed *Error) bool {
+	if errors.Is(failed, ErrHistoryGone) {
+		s.request.ResumeToken = nil
+	}
+	for key, version := range s.repeats {
+		s.recent = withNewest(s.recent, key, version)
+	}
+	s.recent, s.repeats = nil, s.recent
+	wait := pauseAfter(s.attempts) * watchPauseFactor
+	s.attempts++
+	return sleep(ctx, wait, time.Now().Add(time.Hour))
+}
+
+func withNewest(versions map[string]uint64, key string, version uint64) map[string]uint64 {
+	if versions == nil {
+		versions = map[string]uint64{}
+	}
+	versions[key] = max(versions[key], version)
+	return versions
+}
