@@ -33,7 +33,7 @@ type server struct {
 	config     Config
 	responses  *responseLimiter
 	gathered   *gatherLimiter
-	scans      chan struct{} // semaphore for running scans
+	scans      *budget.Shared // counts the running scans
 	stopping   <-chan struct{}
 	watches    *watch.Hub
 	cuts       cuts
@@ -63,7 +63,7 @@ func (r *Router) newServer(registry *prometheus.Registry) *server {
 		config:     r.config,
 		responses:  &responseLimiter{budget: unread, dispatcher: dispatcher},
 		gathered:   &gatherLimiter{budget: budget.Budget{Max: r.config.MaxHeldBytes}, dispatcher: dispatcher},
-		scans:      make(chan struct{}, r.config.MaxScans),
+		scans:      &budget.Shared{Max: int64(r.config.MaxScans)},
 		stopping:   r.stopping,
 		cuts:       newCuts(registry),
 	}

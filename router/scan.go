@@ -85,12 +85,11 @@ func (s *server) admitScan(ctx context.Context, r *kvpb.ScanRequest, run func() 
 	if d := guard.From(ctx).AuthorizeSpan("scan", access.Read, guard.Span{Start: start, End: end}); d != nil {
 		return kvpb.Error(d)
 	}
-	select {
-	case s.scans <- struct{}{}:
-		defer func() { <-s.scans }()
-	default:
-		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum: try again later", cap(s.scans))
+	owner := guard.From(ctx).Owner()
+	if !s.scans.TryAcquire(owner, 1) {
+		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum%s: try again later", s.scans.Used(), s.scans.Explain(owner, "scans"))
 	}
+	defer s.scans.Release(owner, 1)
 	return run()
 }
 

@@ -2,6 +2,7 @@
 //
 //	Budget            counts bytes or requests, and refuses the excess at once
 //	Budget.AwaitRoom  delays work that would be refused, and ignores stalled clients
+//	Shared            is a Budget in which each user has a share
 //	Window            queues large transfers, and takes the room of lost ones back
 //
 // Each listener has its own budgets, so that slow clients of one protocol cannot starve another.

@@ -17,7 +17,7 @@ import (
 type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // see beginWait
-	keyWaits        budget.Budget // see StartWait
+	keyWaits        budget.Shared // see StartWait
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec
 }

@@ -31,9 +31,10 @@ const (
 //
 // Like a page of changes, a Wait takes no admission slot, and is neither timed nor logged as slow. It
 // checks no rights: it serves all users that wait for the key, and each of their tries is checked.
+// It counts towards the share of ctx's caller.
 func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
-	bytes := waitBytes + len(key)
-	if !d.admission.keyWaits.TryAcquire(bytes) {
+	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
+	if !d.admission.keyWaits.TryAcquire(owner, bytes) {
 		respond(kvpb.ErrorResponse(d.admission.reject(causeKeyWaits, largeRetryMS,
 			"blocked commands wait for as many keys as this router can hold: use fewer keys, or more routers")))
 		return
@@ -45,7 +46,7 @@ func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, res
 	})
 	wait := &kvpb.WaitRequest{Key: key, Id: id, Version: seen, WaitMs: uint32(waitTime.Milliseconds())}
 	d.launchWait(ctx, wait, waitTimeout, func(r *kvpb.Response) {
-		d.admission.keyWaits.Release(bytes)
+		d.admission.keyWaits.Release(owner, bytes)
 		if keepWaiting() {
 			respond(r)
 		}

@@ -87,7 +87,7 @@ func New(c Config) *Dispatcher {
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},
 			waiting:  budget.Budget{Max: int64(c.MaxInflight)},
-			keyWaits: budget.Budget{Max: maxWaitBytes},
+			keyWaits: budget.Shared{Max: maxWaitBytes},
 			queueOf:  c.QueueOf,
 		},
 		largeValues:   largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},

@@ -35,7 +35,7 @@ const (
 type Hub struct {
 	match      func(pattern, channel []byte) bool
 	queued     budget.Budget // messages in the queues of subscribers
-	subscribed budget.Budget // subscriptions
+	subscribed budget.Shared // subscriptions
 
 	delivered, evicted atomic.Int64
 	evicting           sync.Mutex
@@ -60,6 +60,9 @@ func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
 	}
 	return h
 }
+
+// SubscriptionRoom returns the budget of subscriptions, to explain a refusal.
+func (h *Hub) SubscriptionRoom() *budget.Shared { return &h.subscribed }
 
 // Topics counts the names with a subscriber.
 func (h *Hub) Topics(kind Kind) int {

@@ -9,7 +9,7 @@ import (
 )
 
 func subscribe(h *Hub) *Subscriber {
-	s := h.NewSubscriber(func() {})
+	s := h.NewSubscriber("", func() {})
 	s.Subscribe(Channel, [][]byte{[]byte("c"), []byte("c")})
 	return s
 }

@@ -51,6 +51,7 @@ func (d Delivery) Key() []byte { return d.message.key }
 // at a time may call its methods.
 type Subscriber struct {
 	hub     *Hub
+	owner   string
 	onEvict func()
 	ready   chan struct{}
 
@@ -65,8 +66,8 @@ type Subscriber struct {
 
 // NewSubscriber returns a subscriber, which must be closed. If it falls too far behind, it gets
 // no more messages and onEvict is called once. onEvict must not block.
-func (h *Hub) NewSubscriber(onEvict func()) *Subscriber {
-	s := &Subscriber{hub: h, onEvict: onEvict, ready: make(chan struct{}, 1)}
+func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
+	s := &Subscriber{hub: h, owner: owner, onEvict: onEvict, ready: make(chan struct{}, 1)}
 	for kind := range s.topics {
 		s.topics[kind] = map[*topic]struct{}{}
 	}
@@ -76,14 +77,17 @@ func (h *Hub) NewSubscriber(onEvict func()) *Subscriber {
 	return s
 }
 
-// Subscribe adds all names, or none if they do not fit. One subscriber may use half of the hub's
-// memory for subscriptions. added tells which names are new.
+// Owner returns the user whose share pays for the subscriptions.
+func (s *Subscriber) Owner() string { return s.owner }
+
+// Subscribe adds all names, or none if they do not fit its owner's share. One subscriber may use half
+// of the hub's memory for subscriptions. added tells which names are new.
 func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool) {
 	h, reserved := s.hub, 0
 	for _, name := range names {
 		reserved += subscriptionBytes(name)
 	}
-	if int64(s.topicBytes+reserved) > h.subscribed.Max/2 || !h.subscribed.TryAcquire(reserved) {
+	if int64(s.topicBytes+reserved) > h.subscribed.Max/2 || !h.subscribed.TryAcquire(s.owner, reserved) {
 		return nil, false
 	}
 	added = make([]bool, len(names))
@@ -96,7 +100,7 @@ func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool
 			h.topics[kind][string(name)] = t
 		}
 		if _, has := t.subscribers[s]; has {
-			h.subscribed.Release(subscriptionBytes(name))
+			h.subscribed.Release(s.owner, subscriptionBytes(name))
 			continue
 		}
 		t.subscribers[s] = struct{}{}
@@ -124,7 +128,7 @@ func (s *Subscriber) Unsubscribe(kind Kind, name []byte) (removed bool) {
 		delete(h.topics[kind], string(name))
 	}
 	s.topicBytes -= subscriptionBytes(name)
-	h.subscribed.Release(subscriptionBytes(name))
+	h.subscribed.Release(s.owner, subscriptionBytes(name))
 	return true
 }
 

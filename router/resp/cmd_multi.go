@@ -32,6 +32,9 @@ type transaction struct {
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // of queue and watched, charged to the budget
+	// lasting is the part of bytes that owner holds in Server.lasting, until EXEC.
+	lasting int
+	owner   string
 }
 
 // invocation is a command that runs later.
@@ -207,19 +210,25 @@ func sizeOf(args [][]byte) int {
 }
 
 func (c *conn) growTransaction(n int) (errText string) {
-	switch {
-	case c.tx.bytes+n > maxCommandBytes:
+	if c.tx.bytes+n > maxCommandBytes {
 		return errMultiTooLarge
-	case !c.server.budget.TryGrow(c.tx.bytes, c.tx.bytes+n):
-		return errTooMuchHeld
+	}
+	if c.tx.lasting == 0 {
+		c.tx.owner = c.caller.Owner()
+	}
+	cost := budget.Cost(c.tx.bytes+n) - budget.Cost(c.tx.bytes)
+	if !c.server.acquireLasting(c.tx.owner, cost) {
+		return withShare(errTooMuchHeld, &c.server.lasting, c.tx.owner)
 	}
 	c.tx.bytes += n
+	c.tx.lasting += cost
 	return ""
 }
 
 // endTransaction drops the queued commands and the watched keys.
 func (c *conn) endTransaction() {
 	c.server.budget.Release(budget.Cost(c.tx.bytes))
+	c.server.lasting.Release(c.tx.owner, c.tx.lasting)
 	c.tx, c.batch.observe = transaction{}, nil
 }
 

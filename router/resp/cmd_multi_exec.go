@@ -42,6 +42,7 @@ func runExec(c *conn, q request) {
 		c.add(nil, func(w *writer, _ []*kvpb.Response) { w.nullArray() }, q.bytes)
 	default:
 		tx := c.tx
+		c.server.lasting.Release(tx.owner, tx.lasting)
 		c.tx = transaction{} // the batch releases its bytes
 		x := &execution{watched: slices.Collect(maps.Values(tx.watched))}
 		requests, r := x.plan(c, tx.queue)
@@ -94,7 +95,7 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 		x.needJob = true
 	default:
 		if in.cmd.loadsScript { // for an EVALSHA that follows
-			_, _ = c.server.scripts.add(in.args[2], false) // the command itself reports an error
+			_, _ = c.server.scripts.add(c.caller.Owner(), in.args[2], false) // the command itself reports an error
 		}
 		s.reply = func(w *writer, _ []*kvpb.Response) { in.run(c, w) }
 		x.local = true

@@ -23,7 +23,7 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 	if c.subscriber == nil {
 		mesh := c.server.config.Mesh
 		mesh.AwaitJoined()
-		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(func() { go c.closeSlowSubscriber() })}
+		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(c.caller.Owner(), func() { go c.closeSlowSubscriber() })}
 	}
 	defer c.endListeningIfUnused()
 	if slices.ContainsFunc(args[1:], f.getsEvents) {
@@ -35,7 +35,7 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 	count := f.count(c)
 	added, ok := c.subscriber.Subscribe(f.kind, args[1:])
 	if !ok {
-		w.fail(errTooManySubscriptions)
+		w.fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
 		return
 	}
 	c.recordSubscriptions()

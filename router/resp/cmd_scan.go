@@ -111,7 +111,7 @@ func runScan(c *conn, w *writer, args [][]byte) {
 	}
 	next := uint64(0)
 	if page.more {
-		next = c.server.cursors.add(page.last, o.cursor)
+		next = c.server.cursors.add(c.caller.Owner(), page.last, o.cursor)
 	}
 	w.array(2)
 	w.text(strconv.FormatUint(next, 10))

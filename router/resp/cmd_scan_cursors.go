@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"container/list"
 	"math/rand/v2"
 	"sync"
 )
@@ -12,14 +11,14 @@ import (
 // Cursors are random 52-bit numbers (some clients store them as doubles), so one from another
 // router or from before a restart is rejected as unknown. A used cursor stays valid, because
 // clients may retry. Eviction first removes cursors that their scan has passed, so a fast scan
-// cannot evict a slow one, then the least recently used.
+// cannot evict a slow one, then the least recently used. It takes from the user that holds the most.
 type cursors struct {
 	max      int
 	maxBytes int
 
 	mu    sync.Mutex
-	byID  map[uint64]*list.Element
-	order *list.List // of position; evicted from the back
+	byID  map[uint64]*lruItem[position]
+	order sharedLRU[position]
 	bytes int
 }
 
@@ -32,20 +31,22 @@ type position struct {
 const cursorBits = 52
 
 func newCursors(most, maxBytes int) *cursors {
-	return &cursors{max: most, maxBytes: maxBytes, byID: map[uint64]*list.Element{}, order: list.New()}
+	return &cursors{max: most, maxBytes: maxBytes, byID: map[uint64]*lruItem[position]{}}
 }
 
 // add stores the position reached from a cursor and returns a new, nonzero cursor.
-func (c *cursors) add(after []byte, from uint64) uint64 {
+func (c *cursors) add(owner string, after []byte, from uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := c.draw()
-	c.byID[id] = c.order.PushFront(position{id, string(after), from})
+	weight := max(1, len(after), c.maxBytes/c.max) // its part of the limit of which it takes more
+	c.byID[id] = c.order.push(owner, position{id, string(after), from}, weight)
 	c.bytes += len(after)
-	for c.order.Len() > c.max || c.bytes > c.maxBytes && c.order.Len() > 1 {
-		oldest := c.order.Remove(c.order.Back()).(position)
-		delete(c.byID, oldest.id)
-		c.bytes -= len(oldest.after)
+	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {
+		victim := c.order.victim()
+		c.order.remove(victim)
+		delete(c.byID, victim.value.id)
+		c.bytes -= len(victim.value.after)
 	}
 	return id
 }
@@ -67,10 +68,10 @@ func (c *cursors) find(id uint64) (after []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	c.order.MoveToFront(e)
-	p := e.Value.(position)
+	c.order.moveToFront(e)
+	p := e.value
 	if before, ok := c.byID[p.from]; ok {
-		c.order.MoveToBack(before) // the client has received its successor
+		c.order.moveToBack(before) // the client has received its successor
 	}
 	return []byte(p.after), true
 }
@@ -78,5 +79,5 @@ func (c *cursors) find(id uint64) (after []byte, ok bool) {
 func (c *cursors) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.order.Len()
+	return len(c.byID)
 }

@@ -65,7 +65,7 @@ func functionCommand() command {
 }
 
 func runScriptLoad(c *conn, w *writer, args [][]byte) {
-	s, err := c.server.scripts.add(args[2], true)
+	s, err := c.server.scripts.add(c.caller.Owner(), args[2], true)
 	if err != nil {
 		w.fail(err.Error())
 		return

@@ -120,10 +120,11 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText str
 		prefixes = []string{""}
 	}
 	if !c.tracker.AddPrefixes(prefixes) {
+		owner := c.tracker.Owner()
 		if isNew {
 			c.endTracking()
 		}
-		return errPrefixMemory
+		return withShare(errPrefixMemory, c.server.tracking.PrefixRoom(), owner)
 	}
 	if !c.batch.empty() { // inside EXEC, whose reads have run by now
 		c.tracker.Flush()

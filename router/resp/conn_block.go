@@ -63,6 +63,7 @@ func (c *conn) block(cmd *command, q request) {
 		return
 	}
 	b := &blockedCall{blocking: how, conn: c, cmd: cmd, args: q.args, output: &writer{proto: c.writer.proto}}
+	b.waiter.caller = c.caller
 	b.waiter.woken = make(chan struct{}, 1)
 	if b.queue.alone {
 		b.queue.client = c.id
@@ -101,10 +102,10 @@ func (b *blockedCall) run(commandBytes int) {
 	if b.firstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
 		return
 	}
-	release, ok := c.server.reserveWaiter(b.keys, commandBytes)
-	if !ok {
+	release, errText := c.server.reserveWaiter(c.caller.Owner(), b.keys, commandBytes)
+	if errText != "" {
 		if !b.try(true) {
-			b.refuse(errTooManyBlocked)
+			b.refuse(errText)
 		}
 		return
 	}
@@ -127,19 +128,20 @@ func (b *blockedCall) run(commandBytes int) {
 
 // reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
 // the budget, which already pays for commandBytes.
-func (s *Server) reserveWaiter(keys [][]byte, commandBytes int) (release func(), ok bool) {
+func (s *Server) reserveWaiter(owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
 	places := len(keys)*placeBytes + 2*argBytes(keys)
-	if !s.waits.bytes.TryAcquire(places + commandBytes) {
-		return nil, false
+	if !s.waits.bytes.TryAcquire(owner, places+commandBytes) {
+		return nil, withShare(errTooManyBlocked, &s.waits.bytes, owner)
 	}
-	if !s.budget.TryAcquire(places) {
-		s.waits.bytes.Release(places + commandBytes)
-		return nil, false
+	if !s.acquireLasting(owner, places) {
+		s.waits.bytes.Release(owner, places+commandBytes)
+		return nil, withShare(errTooManyBlocked, &s.lasting, owner)
 	}
 	return func() {
 		s.budget.Release(places)
-		s.waits.bytes.Release(places + commandBytes)
-	}, true
+		s.lasting.Release(owner, places)
+		s.waits.bytes.Release(owner, places+commandBytes)
+	}, ""
 }
 
 // refuse makes an error the reply, unless it is "".

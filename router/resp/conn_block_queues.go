@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // waitPause is the least time between a Wait that failed and the tries that replace it.
@@ -35,7 +36,7 @@ const waitPause = 200 * time.Millisecond
 // The mutex guards all keys, queues and places. No request starts under it.
 type waitQueues struct {
 	store Store
-	bytes budget.Budget // of the blocked commands and their places
+	bytes budget.Shared // of the blocked commands and their places
 
 	blocked    atomic.Int64 // clients whose first try has found nothing
 	emptyTries atomic.Int64 // after the first
@@ -67,6 +68,7 @@ type waitQueue struct {
 
 // waiter is a blocked command. It has one try in flight, for all the turns that it had when the try began.
 type waiter struct {
+	caller *guard.Caller // its share pays for the Waits that the waiter starts
 	places []*place
 	woken  chan struct{} // capacity 1
 }
@@ -176,7 +178,7 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 		if versions != nil && len(k.queues) == 1 { // it saves a Wait that would end at once
 			k.version = versions[p.nth]
 		}
-		ctx, cancel := context.WithCancel(context.Background())
+		ctx, cancel := context.WithCancel(guard.With(context.Background(), w.caller))
 		k.cancel = cancel
 		version := k.version
 		starts = append(starts, func() { t.startWait(ctx, k, version) })

@@ -36,7 +36,7 @@ func (c *conn) beginTracking(broadcast bool) (errText string) {
 		f.release()
 		return fmt.Sprintf(errNeedsWatchLevel, "CLIENT TRACKING")
 	}
-	c.tracker = &tracker{Client: c.server.tracking.NewClient(broadcast)}
+	c.tracker = &tracker{Client: c.server.tracking.NewClient(c.caller.Owner(), broadcast)}
 	c.tracker.policy, c.tracker.readable = c.readableKeys()
 	return ""
 }

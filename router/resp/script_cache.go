@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"container/list"
 	"sync"
 	"time"
 )
@@ -12,22 +11,17 @@ const maxScriptBytes = 32 << 20
 // scriptCache holds the scripts of one router. It is safe for concurrent use.
 type scriptCache struct {
 	mu    sync.Mutex
-	bySHA map[string]*list.Element
+	bySHA map[string]*lruItem[cachedScript]
 	// Two lists, so that generated EVAL scripts cannot evict those of SCRIPT LOAD.
-	loaded, others scriptList
+	loaded, others sharedLRU[cachedScript]
 	flushes        uint64
 	flushingUntil  time.Time // other routers may still have flushed scripts
-}
-
-// scriptList has the most recently used script in front.
-type scriptList struct {
-	list.List
-	bytes int
 }
 
 type cachedScript struct {
 	sha      string
 	source   []byte
+	owner    string          // the user that brought it into its list
 	compiled *compiledScript // nil until this router needs it
 	loaded   bool            // by SCRIPT LOAD
 	flushes  uint64          // of the cache, when the script was looked up
@@ -48,9 +42,8 @@ func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 	if e == nil {
 		return cachedScript{sha: sha, flushes: c.flushes}, false
 	}
-	s := e.Value.(*cachedScript)
-	c.listOf(s).MoveToFront(e)
-	return *s, true
+	c.listOf(&e.value).moveToFront(e)
+	return e.value, true
 }
 
 // put caches a script, unless there was a flush since get.
@@ -61,17 +54,19 @@ func (c *scriptCache) put(s cachedScript) {
 		return
 	}
 	if old := c.bySHA[s.sha]; old != nil {
-		s.loaded = c.remove(old).loaded || s.loaded
+		c.remove(old)
+		if old.value.loaded {
+			s.loaded, s.owner = true, old.owner
+		}
 	}
 	l := c.listOf(&s)
-	for l.Len() > 0 && l.bytes+s.bytes() > maxScriptBytes {
-		c.remove(l.Back())
+	for l.weight() > 0 && l.weight()+s.bytes() > maxScriptBytes {
+		c.remove(l.victim())
 	}
-	c.bySHA[s.sha] = l.PushFront(&s)
-	l.bytes += s.bytes()
+	c.bySHA[s.sha] = l.push(s.owner, s, s.bytes())
 }
 
-func (c *scriptCache) listOf(s *cachedScript) *scriptList {
+func (c *scriptCache) listOf(s *cachedScript) *sharedLRU[cachedScript] {
 	if s.loaded {
 		return &c.loaded
 	}
@@ -79,21 +74,18 @@ func (c *scriptCache) listOf(s *cachedScript) *scriptList {
 }
 
 // remove needs c.mu.
-func (c *scriptCache) remove(e *list.Element) *cachedScript {
-	s := e.Value.(*cachedScript)
-	delete(c.bySHA, s.sha)
-	c.listOf(s).Remove(e)
-	c.listOf(s).bytes -= s.bytes()
-	return s
+func (c *scriptCache) remove(e *lruItem[cachedScript]) {
+	delete(c.bySHA, e.value.sha)
+	c.listOf(&e.value).remove(e)
 }
 
 // beginFlush empties the cache. The flush lasts until endFlush, at most for limit.
 func (c *scriptCache) beginFlush(limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.bySHA = map[string]*list.Element{}
-	c.loaded = scriptList{}
-	c.others = scriptList{}
+	c.bySHA = map[string]*lruItem[cachedScript]{}
+	c.loaded = sharedLRU[cachedScript]{}
+	c.others = sharedLRU[cachedScript]{}
 	c.flushes++
 	c.flushingUntil = time.Now().Add(limit)
 }

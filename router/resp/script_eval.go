@@ -78,9 +78,9 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 	var s *compiledScript
 	var err error
 	if in.cmd.bySHA {
-		s, err = c.server.scripts.find(lower(in.args[1]))
+		s, err = c.server.scripts.find(c.caller.Owner(), lower(in.args[1]))
 	} else {
-		s, err = c.server.scripts.add(in.args[1], false)
+		s, err = c.server.scripts.add(c.caller.Owner(), in.args[1], false)
 	}
 	switch {
 	case err != nil:

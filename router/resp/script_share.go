@@ -2,7 +2,6 @@ package resp
 
 import (
 	"bytes"
-	"container/list"
 	"encoding/binary"
 	"time"
 
@@ -28,14 +27,14 @@ type sharedScripts struct {
 }
 
 func newSharedScripts(mesh *pubsub.Mesh) *sharedScripts {
-	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*list.Element{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
+	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*lruItem[cachedScript]{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
 }
 
 // add compiles a source, unless it is cached. load is set for SCRIPT LOAD.
-func (c *sharedScripts) add(source []byte, load bool) (*compiledScript, error) {
+func (c *sharedScripts) add(owner string, source []byte, load bool) (*compiledScript, error) {
 	s, found := c.get(script.SHA(source))
 	if !found {
-		s.source = bytes.Clone(source)
+		s.source, s.owner = bytes.Clone(source), owner
 	}
 	compiled, err := c.compile(s)
 	if err == nil && load {
@@ -45,10 +44,10 @@ func (c *sharedScripts) add(source []byte, load bool) (*compiledScript, error) {
 }
 
 // find returns nil if no router that answers has the script.
-func (c *sharedScripts) find(sha string) (*compiledScript, error) {
+func (c *sharedScripts) find(owner, sha string) (*compiledScript, error) {
 	s, found := c.get(sha)
 	if !found && c.exists(sha) {
-		s, found = c.fetch(sha)
+		s, found = c.fetch(owner, sha)
 	}
 	if !found {
 		return nil, nil
@@ -74,7 +73,7 @@ func (c *sharedScripts) exists(sha string) bool {
 	return found || !c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0
 }
 
-func (c *sharedScripts) fetch(sha string) (s cachedScript, found bool) {
+func (c *sharedScripts) fetch(owner, sha string) (s cachedScript, found bool) {
 	c.fetching <- struct{}{}
 	defer func() { <-c.fetching }()
 	s, found = c.get(sha)
@@ -83,7 +82,7 @@ func (c *sharedScripts) fetch(sha string) (s cachedScript, found bool) {
 	}
 	for _, source := range c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_GET_SCRIPT, Name: []byte(sha)}).Names {
 		if script.SHA(source) == sha {
-			s.source = bytes.Clone(source)
+			s.source, s.owner = bytes.Clone(source), owner
 			c.put(s)
 			return s, true
 		}

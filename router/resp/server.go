@@ -142,6 +142,7 @@ type Server struct {
 	config     Config
 	table      table
 	budget     budget.Budget // for what a command needs; without room it is refused
+	lasting    budget.Shared // the part of budget that transactions and blocked commands hold
 	buffers    budget.Budget // for what makes a connection faster; without room it takes smaller steps
 	runID      string
 	cursors    *cursors
@@ -192,6 +193,7 @@ func New(c Config) (*Server, error) {
 		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
 	s.budget.Max = c.MaxHeldBytes
+	s.lasting.Max = c.MaxHeldBytes
 	s.buffers.Max = c.MaxHeldBytes / 4
 	s.stopped = make(chan struct{})
 	s.waits.store, s.waits.keys = c.Store, map[string]*waitKey{}

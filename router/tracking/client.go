@@ -16,6 +16,7 @@ const (
 // Client is the cache of one connection. Only one goroutine at a time may call its methods.
 type Client struct {
 	table     *Table
+	owner     string
 	broadcast bool // it is told of all keys with its prefixes, whether or not it has read them
 	prefixes  []string
 	ready     chan struct{}
@@ -48,15 +49,18 @@ type Entry struct {
 }
 
 // NewClient returns a client, which must be closed.
-func (t *Table) NewClient(broadcast bool) *Client {
-	c := &Client{table: t, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
+func (t *Table) NewClient(owner string, broadcast bool) *Client {
+	c := &Client{table: t, owner: owner, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.clients[c] = struct{}{}
 	return c
 }
 
-// AddPrefixes adds all prefixes, or none if they do not fit.
+// Owner returns the user whose share pays for the keys and prefixes.
+func (c *Client) Owner() string { return c.owner }
+
+// AddPrefixes adds all prefixes, or none if they do not fit the owner's share.
 func (c *Client) AddPrefixes(prefixes []string) bool {
 	t, size := c.table, 0
 	for _, prefix := range prefixes {
@@ -64,17 +68,20 @@ func (c *Client) AddPrefixes(prefixes []string) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.prefixBytes+size > t.maxBytes/2 {
+	if !t.prefixRoom.TryAcquire(c.owner, size) {
 		return false
 	}
 	for t.keyBytes+t.prefixBytes+size > t.maxBytes {
 		t.flush(t.largest(c), Full)
 	}
 	for _, prefix := range prefixes {
-		if at, has := slices.BinarySearch(c.prefixes, prefix); !has {
-			c.prefixes = slices.Insert(c.prefixes, at, prefix)
-			t.addPrefix(c, prefix)
+		at, has := slices.BinarySearch(c.prefixes, prefix)
+		if has {
+			t.prefixRoom.Release(c.owner, prefixBytes+len(prefix))
+			continue
 		}
+		c.prefixes = slices.Insert(c.prefixes, at, prefix)
+		t.addPrefix(c, prefix)
 	}
 	return true
 }

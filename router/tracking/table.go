@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"sync"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -30,8 +31,9 @@ const (
 //     keys do not fit, that client is told to drop its whole cache. Without changes, every read
 //     is invalidated at once.
 type Table struct {
-	maxBytes int
-	seed     maphash.Seed
+	maxBytes   int
+	seed       maphash.Seed
+	prefixRoom budget.Shared // divides prefixBytes among the users
 
 	mu       sync.Mutex
 	current  bool              // changes arrive
@@ -70,8 +72,12 @@ func NewTable(maxBytes int) *Table {
 	return &Table{
 		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
 		lengths: map[int]int{}, clients: map[*Client]struct{}{}, recent: make([]Moment, stripes),
+		prefixRoom: budget.Shared{Max: int64(maxBytes / 2)},
 	}
 }
+
+// PrefixRoom returns the budget of prefixes, to explain a refusal.
+func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
 // SetCurrent says whether every change from now on will reach Apply without delay.
 func (t *Table) SetCurrent(current bool) {
@@ -161,10 +167,16 @@ func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
 	return e, true
 }
 
-// largest returns the client whose flush frees the most, so that it cannot push out the others.
+// largest returns the largest client of the user that holds the most, so that neither can push out
+// the others. If no client has keys it returns found.
 func (t *Table) largest(found *Client) *Client {
+	var users budget.Shared
 	for c := range t.clients {
-		if c.bytes > found.bytes {
+		users.ForceAcquire(c.owner, c.bytes)
+	}
+	owner := users.Largest()
+	for c := range t.clients {
+		if c.owner == owner && c.bytes > 0 && (found.owner != owner || c.bytes > found.bytes) {
 			found = c
 		}
 	}
@@ -222,6 +234,7 @@ func (t *Table) addPrefix(c *Client, prefix string) {
 
 func (t *Table) removePrefix(c *Client, prefix string) {
 	t.prefixBytes -= prefixBytes + len(prefix)
+	t.prefixRoom.Release(c.owner, prefixBytes+len(prefix))
 	delete(t.prefixes[prefix], c)
 	if len(t.prefixes[prefix]) > 0 {
 		return

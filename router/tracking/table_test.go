@@ -42,7 +42,7 @@ func expect(t *testing.T, c *tracking.Client, want ...string) {
 func TestAKeyStaysTrackedWhenOtherClientsLeave(t *testing.T) {
 	for leaving := range 3 {
 		table := newTable(1 << 20)
-		clients := []*tracking.Client{table.NewClient(false), table.NewClient(false), table.NewClient(false)}
+		clients := []*tracking.Client{table.NewClient("", false), table.NewClient("", false), table.NewClient("", false)}
 		for _, c := range clients {
 			c.WillRead([]byte("a"))
 		}
@@ -61,7 +61,7 @@ func TestAFullTableFlushesItsLargestClient(t *testing.T) {
 	const maxBytes = 64 << 10
 	for _, broadcast := range []bool{false, true} {
 		table := newTable(maxBytes)
-		small, large := table.NewClient(false), table.NewClient(broadcast)
+		small, large := table.NewClient("", false), table.NewClient("", broadcast)
 		small.WillRead([]byte("a"))
 		if broadcast {
 			large.AddPrefixes([]string{"key:"})
@@ -84,7 +84,7 @@ func TestAFullTableFlushesItsLargestClient(t *testing.T) {
 
 func TestPrefixesTakeAtMostHalfOfTheTable(t *testing.T) {
 	table := newTable(4 << 10)
-	c := table.NewClient(true)
+	c := table.NewClient("", true)
 	if c.AddPrefixes([]string{"a", string(make([]byte, 2<<10))}) || len(c.Prefixes()) > 0 {
 		t.Errorf("it has added %q", c.Prefixes())
 	}
@@ -92,7 +92,7 @@ func TestPrefixesTakeAtMostHalfOfTheTable(t *testing.T) {
 
 func TestPrefixesAreFlushedAgainWhileChangesAreMissing(t *testing.T) {
 	table := newTable(1 << 20)
-	plain, broadcast := table.NewClient(false), table.NewClient(true)
+	plain, broadcast := table.NewClient("", false), table.NewClient("", true)
 	table.RepeatFlush()
 	expect(t, broadcast)
 	table.SetCurrent(false)
@@ -112,7 +112,7 @@ func TestTheTableCountsItsMemory(t *testing.T) {
 	}
 	const keys = 60_000 // the maps have just grown
 	table := newTable(1 << 30)
-	c, before := table.NewClient(false), heap()
+	c, before := table.NewClient("", false), heap()
 	for i := range keys {
 		c.WillRead(key(i))
 		change(table, key(i))
@@ -122,5 +122,24 @@ func TestTheTableCountsItsMemory(t *testing.T) {
 	}
 	if stale := take(c); len(stale) != keys {
 		t.Errorf("%d stale keys", len(stale))
+	}
+}
+
+func TestAFullTableFlushesTheUserThatHoldsTheMost(t *testing.T) {
+	table := newTable(64 << 10)
+	bob := table.NewClient("bob", false)
+	for i := range 50 {
+		bob.WillRead(key(i))
+	}
+	for range 100 { // each is smaller than bob's
+		ann := table.NewClient("ann", false)
+		for i := range 10 {
+			ann.WillRead(key(i))
+		}
+	}
+	change(table, key(1))
+	expect(t, bob, string(key(1)))
+	if table.Stats().Flushes[tracking.Full] == 0 {
+		t.Error("the table was never full")
 	}
 }

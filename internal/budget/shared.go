@@ -1,0 +1,105 @@
+package budget
+
+import (
+	"fmt"
+	"sync"
+)
+
+// sparedPart of the room that the other owners leave is out of one owner's reach.
+const sparedPart = 8
+
+// Shared is a budget for what clients can hold for long, and of which no user may take all. It is
+// safe for concurrent use.
+//
+// An owner's share is seven eighths of what the others leave. So it needs no list of owners, and one
+// that is alone gets most of the budget. The owner "" stands for a cluster without users, and has no
+// limit but Max.
+//
+// A cache evicts instead of refusing: it calls ForceAcquire, and then takes from the Largest owner.
+type Shared struct {
+	Max int64 // constant after the first use
+
+	mu   sync.Mutex
+	used int64
+	held map[string]int64 // has no zeros
+}
+
+// TryAcquire counts n units if they fit the owner's share; zero units always fit.
+func (s *Shared) TryAcquire(owner string, n int) bool {
+	if n == 0 {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.held[owner]+int64(n) > s.share(owner) {
+		return false
+	}
+	s.add(owner, n)
+	return true
+}
+
+// ForceAcquire counts n units, even above the owner's share.
+func (s *Shared) ForceAcquire(owner string, n int) {
+	if n == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.add(owner, n)
+}
+
+// Release returns n units that the owner has acquired.
+func (s *Shared) Release(owner string, n int) { s.ForceAcquire(owner, -n) }
+
+// Used returns the units of all owners.
+func (s *Shared) Used() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used
+}
+
+// Largest returns the owner that holds the most.
+func (s *Shared) Largest() (owner string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var most int64
+	for o, held := range s.held {
+		if held > most {
+			owner, most = o, held
+		}
+	}
+	return owner
+}
+
+// Explain returns a remark on the owner's share for the text of a refusal. It starts with a space,
+// and is empty for the owner "".
+func (s *Shared) Explain(owner, unit string) string {
+	if owner == "" {
+		return ""
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	held := s.held[owner]
+	return fmt.Sprintf(" (the share of user %s is %d %s, and it holds %d)", owner, max(held, s.share(owner)), unit, held)
+}
+
+// The methods below need s.mu.
+
+func (s *Shared) share(owner string) int64 {
+	room := s.Max - (s.used - s.held[owner])
+	if owner == "" {
+		return room
+	}
+	return room - room/sparedPart
+}
+
+func (s *Shared) add(owner string, n int) {
+	if s.held == nil {
+		s.held = map[string]int64{}
+	}
+	s.used += int64(n)
+	s.held[owner] += int64(n)
+	if s.held[owner] == 0 {
+		delete(s.held, owner)
+	}
+}

@@ -1,0 +1,25 @@
+package resp
+
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+// acquireLasting charges the budget with bytes that a client can hold for as long as it likes. They
+// must fit its user's share too.
+func (s *Server) acquireLasting(owner string, n int) bool {
+	if !s.lasting.TryAcquire(owner, n) {
+		return false
+	}
+	if !s.budget.TryAcquire(n) {
+		s.lasting.Release(owner, n)
+		return false
+	}
+	return true
+}
+
+// withShare names a user's share in an error reply, between its cause and its remedy.
+func withShare(errText string, room *budget.Shared, owner string) string {
+	return strings.Replace(errText, ": ", room.Explain(owner, "bytes")+": ", 1)
+}
