@@ -65,7 +65,7 @@ func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	if f.addr == "" || f.conn != nil {
 		return f.conn, nil
 	}
-	conn, err := grpc.NewClient("passthrough:///"+f.addr,
+	conn, err := dial.GRPC("passthrough:///"+f.addr,
 		grpc.WithTransportCredentials(f.credentials),
 		dial.Reconnect(50*time.Millisecond, 2*time.Second),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/router/load"
 )
 
@@ -20,7 +21,7 @@ func (r *Router) openLoad(*prometheus.Registry) error {
 	r.load = load.NewService(load.Config{
 		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, Routes: r.cache, Now: time.Now, OpenKill: r.config.AdminActions,
 		Dial: func(addr string) (*grpc.ClientConn, error) {
-			return grpc.NewClient("passthrough:///"+addr, callstream.DialOptions(creds)...)
+			return dial.GRPC("passthrough:///"+addr, callstream.DialOptions(creds)...)
 		},
 	})
 	return nil

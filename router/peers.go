@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/guard"
@@ -25,7 +26,7 @@ func (r *Router) joinRouters(registry *prometheus.Registry) error {
 	}
 	r.mesh = pubsub.NewMesh(resp.NewHub(r.config.RedisMaxHeldBytes), pubsub.Config{
 		Dial: func(addr string) (*grpc.ClientConn, error) {
-			return grpc.NewClient("passthrough:///"+addr, callstream.DialOptions(creds)...)
+			return dial.GRPC("passthrough:///"+addr, callstream.DialOptions(creds)...)
 		},
 		IsNode:    func(ctx context.Context) bool { return r.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) },
 		OnRefusal: func(ctx context.Context, cause string) { guard.From(ctx).AuditRefusal("forward", cause) },

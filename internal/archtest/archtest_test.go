@@ -16,6 +16,7 @@ var rules = map[string]func([]Package) []Violation{
 	"sizes":    Sizes,
 	"mains":    Mains,
 	"sleeps":   Sleeps,
+	"dials":    Dials,
 }
 
 func TestTheModuleFollowsEveryRule(t *testing.T) {
@@ -95,6 +96,10 @@ func TestEveryRuleFindsAPlantedViolation(t *testing.T) {
 		{"sizes", "pd/a.go", "package pd\nfunc f() {" + strings.Repeat("\n", maxFunctionLines) + "}", "f has 91 lines"},
 		{"mains", "tools/x/a.go", "package main\nfunc main() {}" + strings.Repeat("\n", maxMainLines), "main only wires"},
 		{"mains", "pd/a.go", "package pd\nfunc init() {}", "before main"},
+		{"dials", "pd/a.go", `package pd; func f() { grpc.NewClient("a") }`, "dial.GRPC"},
+		{"dials", "pd/a.go", `package pd; var connect = grpc.DialContext`, "dial.GRPC"},
+		{"dials", "pd/a_test.go", `package pd; func f() { grpc.NewClient("a") }`, ""},
+		{"dials", "internal/dial/a.go", `package dial; func f() { grpc.NewClient("a") }`, ""},
 		{"sleeps", "pd/a.go", `package pd; import "time"; func f() { for { time.Sleep(1) } }`, "sleeps"},
 		{"sleeps", "pd/a_test.go", `package pd; import "time"; func f() { time.Sleep(1) }`, "sleeps"},
 		{"sleeps", "pd/a.go", "package pd; import \"time\"; func f() { time.Sleep(1) } // the gap", ""},

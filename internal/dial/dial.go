@@ -14,6 +14,13 @@ import (
 // to try must not wait this long; the attempt goes on without them.
 const Timeout = 10 * time.Second
 
+// GRPC is grpc.NewClient without the search for a service config. That search asks DNS for a TXT
+// record, so even a name in /etc/hosts would need a name server. The record could also turn on
+// retries of writes.
+func GRPC(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return grpc.NewClient(target, append([]grpc.DialOption{grpc.WithDisableServiceConfig()}, options...)...)
+}
+
 // Reconnect gives each attempt Timeout, with pauses that grow from first to most.
 func Reconnect(first, most time.Duration) grpc.DialOption {
 	return grpc.WithConnectParams(grpc.ConnectParams{

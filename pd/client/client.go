@@ -138,7 +138,7 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	if len(c.conns) >= maxConns {
 		return nil, fmt.Errorf("not connecting to %s: %d placement drivers are known already", addr, maxConns)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+addr, c.dialOptions()...)
+	conn, err := dial.GRPC("passthrough:///"+addr, c.dialOptions()...)
 	if err != nil {
 		return nil, fmt.Errorf("placement driver %s: %w", addr, err)
 	}

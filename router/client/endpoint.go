@@ -29,7 +29,7 @@ type endpoint struct {
 
 func newEndpoint(addr string, o Options) (*endpoint, error) {
 	options := append(callstream.DialOptions(o.Credentials), dial.Authorization(o.User, o.Password, o.Token))
-	newConn := func() (*grpc.ClientConn, error) { return grpc.NewClient("dns:///"+addr, options...) }
+	newConn := func() (*grpc.ClientConn, error) { return dial.GRPC("dns:///"+addr, options...) }
 	conn, err := newConn()
 	if err != nil {
 		return nil, err

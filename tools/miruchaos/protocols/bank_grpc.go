@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -115,7 +116,7 @@ func markRefused(err error) error {
 type unaryClient struct{ conn *grpc.ClientConn }
 
 func openUnary(addr string) (unaryClient, error) {
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dial.GRPC(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	return unaryClient{conn}, err
 }
 

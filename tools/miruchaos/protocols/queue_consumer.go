@@ -64,10 +64,10 @@ func (c *Consumer) connect(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTakes)
 	defer cancel()
-	if c.witness, err = dial(ctx, "tcp", c.Addr); err != nil {
+	if c.witness, err = dialRedis(ctx, "tcp", c.Addr); err != nil {
 		return err
 	}
-	conn, err := dial(ctx, "tcp", c.Addr)
+	conn, err := dialRedis(ctx, "tcp", c.Addr)
 	if err != nil {
 		return err
 	}

@@ -28,13 +28,13 @@ func redisOptions(addr string) *redis.Options {
 	logging.Disable() // a router that is down is what is meant to happen
 	return &redis.Options{
 		Addr: addr, PoolSize: redisCallers,
-		Dialer: dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true,
+		Dialer: dialRedis, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true,
 		DisableIdentity: true, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
 }
 
-// dial marks that nothing was sent.
-func dial(ctx context.Context, network, addr string) (net.Conn, error) {
+// dialRedis marks that nothing was sent.
+func dialRedis(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: dialTakes}).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, refused{err}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -36,7 +35,7 @@ func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Comm
 	}
 	options := append(callstream.DialOptions(credentials), dial.Authorization(user.User, user.Secret, ""))
 	try := func(addr string) error {
-		conn, err := grpc.NewClient("dns:///"+addr, options...)
+		conn, err := dial.GRPC("dns:///"+addr, options...)
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -46,7 +47,7 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 // writeFirstKeys writes the absent keys and reads all of them back through the router. Changes
 // from an earlier run are preserved.
 func writeFirstKeys(ctx context.Context, router string) error {
-	conn, err := grpc.NewClient("passthrough:///"+router, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := dial.GRPC("passthrough:///"+router, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}

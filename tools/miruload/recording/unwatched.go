@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
@@ -29,7 +30,7 @@ type unwatched struct {
 func (u *unwatched) renew(ctx context.Context) error {
 	u.renewed = time.Now()
 	return u.cluster.WithRouter(ctx, u.binDir, func(r cluster.Router) error {
-		conn, err := grpc.NewClient(r.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := dial.GRPC(r.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			return err
 		}

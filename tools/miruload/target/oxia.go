@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/dial"
 )
 
 // oxia speaks Oxia's gRPC protocol itself, which keeps Oxia's modules out of the build. Like
@@ -112,7 +114,7 @@ func (o *oxia) conn(addr string) (*grpc.ClientConn, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.conns[addr] == nil {
-		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := dial.GRPC(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			return nil, err
 		}
