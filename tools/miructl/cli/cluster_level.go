@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,22 +26,37 @@ func newLevel(e *env) *cobra.Command {
 	show.AddCommand(&cobra.Command{
 		Use: "raise", Short: "Raise the feature level without the waiting time; this cannot be undone", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-				status, err := pd.ClusterStatus(ctx)
-				if err != nil {
-					return e.explain(err)
-				}
-				if status.Level == nil {
-					return refusal{errors.New("the feature level cannot be raised: " + adminview.OldDriver(status))}
-				}
-				if err := pd.Placement().RaiseLevel(ctx); err != nil {
-					return e.explain(err)
-				}
-				return e.showLevel(ctx, cmd, pd)
-			})
+			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.raiseLevel(ctx, cmd, pd) })
 		},
 	})
 	return show
+}
+
+// raiseLevel succeeds only if the cluster is at the newest level afterwards. An older placement driver
+// reports no error when it has reached the newest level that it knows.
+func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
+	status, err := pd.ClusterStatus(ctx)
+	if err != nil {
+		return e.explain(err)
+	}
+	if status.Level == nil {
+		return raiseBlocked(adminview.OldDriver(status))
+	}
+	if err := pd.Placement().RaiseLevel(ctx); err != nil {
+		return e.explain(err)
+	}
+	if status, err = pd.ClusterStatus(ctx); err != nil {
+		return e.explain(err)
+	}
+	view := viewLevel(status)
+	if err := e.show(cmd, view, view.show); err != nil || view.Level >= view.Newest {
+		return err
+	}
+	return raiseBlocked(cmp.Or(strings.Join(view.Blockers, "; "), "a process has started meanwhile: try again"))
+}
+
+func raiseBlocked(why string) error {
+	return refusal{errors.New("the feature level cannot be raised: " + why)}
 }
 
 func (e *env) showLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
