@@ -27,6 +27,8 @@ var csvColumns = []string{fieldKey, fieldValue, fieldExpires}
 type csvLayout struct {
 	separator string
 	columns   []string // nil before the first row
+	header    [][]byte // the names as they are written; nil without a header
+	headerAt  int      // its line
 	named     bool     // a header names the key and the value
 	begun     bool     // a record was read
 }
@@ -54,12 +56,12 @@ func (r *Reader) scanHeading(line []byte) bool {
 	skipped := r.line < r.options.FromLine
 	switch {
 	case named:
-		r.csv = csvLayout{separator: separator, columns: names, named: true}
+		r.csv = csvLayout{separator: separator, columns: names, header: cells, headerAt: r.line, named: true}
 		return true
 	case r.options.Header == HeaderYes && r.csv.columns == nil && (skipped || slices.ContainsFunc(cells, filled)):
 		r.csv.columns = append([]string{fieldKey, fieldValue}, names[min(2, len(names)):]...)
 		if !skipped { // else it may be a title
-			r.csv.separator = separator
+			r.csv.separator, r.csv.header, r.csv.headerAt = separator, cells, r.line
 		}
 		return true
 	}
@@ -169,11 +171,20 @@ func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 			err = errors.New("only key, value, and expires or ttl can be loaded, each once: remove other columns")
 		}
 		if err != nil {
-			return Record{}, fmt.Errorf("column %d: %w (a value that holds %q needs quotes)", i+1, err, l.separator)
+			return Record{}, l.explain(i, len(cells), err)
 		}
 	}
 	if len(record.Key) == 0 {
 		return Record{}, errEmptyKey
 	}
 	return record, nil
+}
+
+// explain names the column of a bad cell. It suspects a separator within a value only if no header
+// accounts for all cells of the row.
+func (l *csvLayout) explain(column, cells int, err error) error {
+	if cells <= len(l.header) && filled(l.header[column]) {
+		return fmt.Errorf("column %d, named %.64q in line %d: %w", column+1, l.header[column], l.headerAt, err)
+	}
+	return fmt.Errorf("column %d: %w (a value that holds %q needs quotes)", column+1, err, l.separator)
 }
