@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -32,8 +33,9 @@ type applier struct {
 	cache  *fsm.Cache
 	spare  []job
 	splits []*split // of its shards
-	// applying is the replica whose machine may call FlushEarly.
-	applying *replicaHandle
+	pauses pauses
+	// progress has an element for each run that is paused, and one for the jobs that pass them.
+	progress [maxPaused + 1]progress
 }
 
 // job is a run of committed entries to apply, or a task.
@@ -57,7 +59,8 @@ func newApplier(s *Store, w *worker) *applier {
 	return &applier{
 		store: s, worker: w, jobs: newMailbox[job](),
 		batchBytes: s.config.TurnBytes, batch: s.config.Engine.NewBatch(),
-		cache: fsm.NewCache(s.config.CollectionCacheBytes / max(1, s.config.Workers)),
+		cache:  fsm.NewCache(s.config.CollectionCacheBytes / max(1, s.config.Workers)),
+		pauses: pauses{counts: map[ident.ShardID]int{}},
 	}
 }
 
@@ -83,27 +86,57 @@ func (a *applier) enqueue(j job) {
 
 // runOnce is one turn of the loop.
 func (a *applier) runOnce() {
-	jobs := a.jobs.drain(a.spare)
-	a.spare = jobs
-	for len(jobs) > 0 {
-		n := a.batchLength(jobs)
-		if a.store.faulted.Load() || n > 0 && !a.apply(jobs[:n]) {
-			abandon(jobs)
+	for {
+		a.spare = a.jobs.drain(a.spare)
+		a.pauses.postponed = false
+		a.execute(a.spare)
+		if !a.pauses.postponed {
 			return
 		}
-		if !a.advanceSplits(jobs[:n]) {
-			abandon(jobs[n:])
-			return
-		}
-		if n == 0 {
-			if !jobs[0].task.execute(a) {
-				abandon(jobs[1:])
-				return
-			}
-			n = 1
-		}
-		jobs = jobs[n:]
 	}
+}
+
+// progress is how far one call of execute has got.
+type progress struct {
+	// jobs are those that remain. The first open of them are the runs of the batch.
+	jobs []job
+	open int
+	// states has the state after each of those runs that is applied.
+	states []fsm.State
+}
+
+// applying returns the replica whose machine is in Apply.
+func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
+
+// execute does jobs in their order, or abandons them after a fault.
+func (a *applier) execute(jobs []job) {
+	p := &a.progress[a.pauses.depth]
+	p.jobs = jobs
+	for len(p.jobs) > 0 && !a.store.faulted.Load() {
+		if a.pauses.depth == 0 {
+			clear(a.pauses.counts)
+		}
+		if !a.executeNext(p) {
+			break
+		}
+	}
+	abandon(p.jobs)
+	*p = progress{}
+}
+
+// executeNext does a task, or applies runs in one batch. It returns false after a fault.
+func (a *applier) executeNext(p *progress) bool {
+	p.open = a.batchLength(p.jobs)
+	if p.open == 0 {
+		t := p.jobs[0].task
+		p.jobs = p.jobs[1:]
+		return t.execute(a)
+	}
+	if err := a.fillBatch(p); err != nil {
+		a.store.fault("apply", err)
+		return false
+	}
+	return a.complete(p, p.open)
 }
 
 // batchLength counts the runs of the next batch: zero if the first job is a task.
@@ -131,14 +164,19 @@ func abandon(jobs []job) {
 	}
 }
 
-// apply commits runs in one batch and answers their proposals. Any failure stops the store,
-// because the outcome of the commit is unknown.
-func (a *applier) apply(runs []job) bool {
-	states, bytes, err := a.fillBatch(runs)
-	if err != nil {
-		a.store.fault("apply", err)
+// complete commits the batch, which holds the first n runs, and removes them from p.
+func (a *applier) complete(p *progress, n int) bool {
+	runs := p.jobs[:n]
+	if !a.commitRuns(runs, p.states) {
 		return false
 	}
+	*p = progress{jobs: p.jobs[n:], open: p.open - n, states: p.states[n:]}
+	return a.advanceSplits(runs)
+}
+
+// commitRuns commits the batch and answers the proposals of its runs. Any failure stops the store,
+// because the outcome of the commit is unknown.
+func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	a.committing.begin()
 	if err := a.store.config.Engine.Commit(a.batch, a.store.config.Sync == SyncAlways); err != nil {
 		a.store.fault("commit applied entries", err)
@@ -147,8 +185,9 @@ func (a *applier) apply(runs []job) bool {
 	a.store.commits.observe(a.committing.end())
 	a.batch.Reset()
 	defer a.store.runs.Add(1) // when applied indices are published
-	events := make([]event, len(runs))
+	events, bytes := make([]event, len(runs)), int64(0)
 	for i := range runs {
+		bytes += int64(runs[i].run.Bytes())
 		a.committed(runs[i].replica)
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
 		if runs[i].run.Reconfigured() {
@@ -167,37 +206,36 @@ func (a *applier) apply(runs []job) bool {
 	return true
 }
 
-// fillBatch writes the effects of runs into the batch, grouped by shard, which RocksDB inserts
-// faster. It returns the state after each run.
-func (a *applier) fillBatch(runs []job) (states []fsm.State, bytes int64, err error) {
-	slices.SortStableFunc(runs, func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
-	states = make([]fsm.State, len(runs))
-	for i := range runs {
-		machine := runs[i].replica.machine
-		runs[i].run.Flusher, a.applying = a, runs[i].replica
-		runs[i].run.Cache = a.cache
-		if err := machine.Apply(&runs[i].run.Run); err != nil {
-			return nil, 0, err
+// fillBatch writes the effects of the open runs into the batch, grouped by shard, which RocksDB inserts
+// faster. A pause may take runs from both ends of the batch.
+func (a *applier) fillBatch(p *progress) error {
+	slices.SortStableFunc(p.jobs[:p.open], func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
+	p.states = make([]fsm.State, 0, p.open)
+	for len(p.states) < p.open {
+		h, run := p.applying(), &p.jobs[len(p.states)].run.Run
+		run.Flusher, run.Cache = a, a.cache
+		run.Pauser, run.PauseBytes = a, pauseBatches*a.batchBytes
+		if err := h.machine.Apply(run); err != nil {
+			return err
 		}
-		states[i] = machine.State()
-		bytes += int64(runs[i].run.Bytes())
-		if i+1 < len(runs) && runs[i+1].replica == runs[i].replica {
+		p.states = append(p.states, h.machine.State())
+		if len(p.states) < p.open && p.applying() == h {
 			continue
 		}
-		if err := a.flush(machine); err != nil {
-			return nil, 0, err
+		if err := a.flush(h.machine); err != nil {
+			return err
 		}
 		if a.batch.Size() < fsm.MaxEffects {
 			continue
 		}
 		if err := a.commitEarly(); err != nil {
-			return nil, 0, err
+			return err
 		}
-		for j := range runs[:i+1] {
-			a.committed(runs[j].replica)
+		for i := range p.states {
+			a.committed(p.jobs[i].replica)
 		}
 	}
-	return states, bytes, nil
+	return nil
 }
 
 // FlushEarly implements fsm.Flusher.
@@ -208,7 +246,7 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 	if err := a.commitEarly(); err != nil {
 		return err
 	}
-	a.committed(a.applying)
+	a.committed(a.progress[a.pauses.depth].applying())
 	return nil
 }
 

@@ -58,6 +58,9 @@ type Evaluator struct {
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
 	// were rolled back.
 	Work int
+	// Copied is the part of Work for string values, and Created what they have grown by beyond the
+	// commands' own values. No outcome depends on either.
+	Copied, Created int
 	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
 	bytesRead uint64
 	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.
@@ -182,11 +185,25 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 		out.Version, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})
 	case store:
 		next.Version = 0
-		e.Work += len(next.Value)
+		e.count(c, before, &next)
 		out.Version, err = e.Store.Write(Change{Key: c.Key, Record: next, Replaced: stored, Kind: c.Kind, Expiry: c.Expiry})
 		out.Expiry = next.Expiry
 	}
 	return err
+}
+
+// count adds the work of a command that stores a string. before may be nil.
+func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
+	e.Work += len(next.Value)
+	e.Copied += len(next.Value)
+	if c.Kind != command.SetRange && c.Kind != command.SetBit {
+		return
+	}
+	given := len(c.Value)
+	if before != nil {
+		given += len(before.Value)
+	}
+	e.Created += max(0, len(next.Value)-given)
 }
 
 // read returns a head like a value. Package write decides what the response shows of it.

@@ -83,6 +83,7 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	out, err := t.runPart(c, otherwise, &command.Others{})
 	workBefore := e.Work
 	e.Work += t.Work
+	e.Copied += t.Copied
 	b := &Branch{Outcome: out}
 	if err != nil || !out.Applied || !c.Atomic {
 		return b, err

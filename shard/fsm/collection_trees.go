@@ -161,5 +161,8 @@ func (n *nodesOf) Node(number uint64) ([]byte, error) {
 	if err == nil && !found {
 		err = fmt.Errorf("%w: node %d of collection %d is missing", collection.ErrCorrupt, number, n.id)
 	}
-	return data, err
+	if err != nil {
+		return nil, err
+	}
+	return data, n.m.pauses.count(data)
 }

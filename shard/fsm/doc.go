@@ -10,6 +10,7 @@
 //	keys per step of a range deletion; the most   router/deleterange.go; shard/command/command.go
 //	how an entry is applied                       machine.go
 //	the bytes applied in one commit               run.go (MaxEffects)
+//	what a command costs; when a run pauses       cost.go
 //	keys and the record format                    package keys
 //	other stored formats                          state.go, sessionlog.go
 //	retries of a write; how long they are known   sessions.go

@@ -53,6 +53,7 @@ type Machine struct {
 	conf          Configuration
 	overlay       overlay
 	trees         trees
+	pauses        pauses
 	cached        cacheUser
 	expiry        expiries
 	sessions      sessions
@@ -103,6 +104,7 @@ func (m *Machine) Apply(run *Run) error {
 	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
 	}
+	m.pauses = pauses{pauser: run.Pauser, everyBytes: run.PauseBytes}
 	m.cached.cache = cmp.Or(m.cached.cache, run.Cache)
 	bound := run.Bound
 	for i := range run.Entries {
@@ -269,12 +271,14 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			continue
 		}
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
+		workBefore := m.beginCost()
 		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
 			return err
 		}
 		if n < len(proposals) {
 			proposals[n].Outcome = outcome
+			proposals[n].Cost = m.cost(workBefore)
 		}
 	}
 	m.sessions.finishEntry(m.state.Time)

@@ -20,6 +20,7 @@ type Proposal struct {
 	Owner any
 
 	Outcome effect.Outcome
+	Cost    Cost
 	Failure *kvpb.ErrorDetail
 }
 

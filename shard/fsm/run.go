@@ -15,6 +15,9 @@ type Run struct {
 	Flusher Flusher     // may be nil
 	Cache   *Cache      // may be nil; a machine keeps the first that it gets
 	Newest  level.Level // the highest that the replica supports; zero: that of this build
+	// Pauser, unless nil, is called whenever the run's ops have read further PauseBytes of nodes.
+	Pauser     Pauser
+	PauseBytes int
 
 	// Machine.Apply sets the fields below.
 

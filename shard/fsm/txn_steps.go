@@ -111,10 +111,10 @@ func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	if m.outcomeUnused && (m.lastCommand || !counts) {
 		return effect.Outcome{Applied: true}, nil
 	}
-	work := m.evaluator.Work
+	work, copied := m.evaluator.Work, m.evaluator.Copied
 	out, err := m.evaluator.Prepare(c)
 	if !counts {
-		m.evaluator.Work = work
+		m.evaluator.Work, m.evaluator.Copied = work, copied
 	}
 	return out, err
 }
@@ -236,6 +236,8 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}}
 	out, err := run(&e, &c)
 	m.evaluator.Work += e.Work
+	m.evaluator.Copied += e.Copied
+	m.evaluator.Created += e.Created
 	return out, err
 }
 

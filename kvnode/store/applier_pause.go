@@ -1,0 +1,113 @@
+package store
+
+import (
+	"errors"
+	"runtime"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// pauses lets other shards pass a long run.
+//
+// One op may take seconds (C11), and a store may have a single applier for all its shards. So a machine
+// calls Pause every few milliseconds, even in the middle of an op, and the applier then
+//
+//  1. commits and answers the runs of other shards that the batch already holds,
+//  2. returns the jobs that it has not begun to its mailbox, and
+//  3. executes those in the mailbox that may pass, in batches of their own.
+//
+// Invariants:
+//
+//   - The jobs of one shard keep their order, and none begins while a run of that shard is paused. A
+//     machine thus applies the same entries with the same results, wherever it pauses.
+//   - The batch holds nothing of a paused machine, whose writes are still in its overlay.
+//   - No job passes a task without a replica, which may concern any shard.
+//   - A shard passes only while it has worked less than the run that paused first, so that run ends.
+type pauses struct {
+	depth int // the runs that are paused
+	// counts are the pauses of each shard since the outermost batch began.
+	counts map[ident.ShardID]int
+	// postponed says that jobs of this turn have returned to the mailbox.
+	postponed bool
+}
+
+const (
+	// pauseBatches times the bytes of a batch are the nodes that a run reads between two pauses. That
+	// takes about 5 ms, beside which a further commit costs little.
+	pauseBatches = 2
+	// maxPaused bounds the memory of unfinished ops. A further long run does not pause.
+	maxPaused = 2
+)
+
+var errFaultInPause = errors.New("the store has failed during a pause")
+
+// Pause implements fsm.Pauser.
+func (a *applier) Pause() error {
+	p := &a.progress[a.pauses.depth]
+	a.pauses.counts[p.applying().shard]++
+	runtime.Gosched() // with one core, the worker has yet to deliver what may pass
+	if a.pauses.depth == maxPaused {
+		return nil
+	}
+	if !a.isolate(p) {
+		return errFaultInPause
+	}
+	passing := a.takePassing()
+	a.pauses.depth++
+	a.execute(passing)
+	a.pauses.depth--
+	if a.store.faulted.Load() {
+		return errFaultInPause
+	}
+	return nil
+}
+
+// isolate leaves in p only those runs of the batch that belong to the replica which is applying. It
+// returns false after a fault.
+func (a *applier) isolate(p *progress) bool {
+	h := p.applying()
+	first := slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
+	end := first + 1
+	for end < p.open && p.jobs[end].replica == h {
+		end++
+	}
+	if end < len(p.jobs) {
+		a.postpone(p.jobs[end:])
+		p.jobs, p.open = p.jobs[:end], end
+	}
+	return first == 0 || a.complete(p, first)
+}
+
+// postpone puts jobs before all others in the mailbox.
+func (a *applier) postpone(jobs []job) {
+	a.jobs.mu.Lock()
+	defer a.jobs.mu.Unlock()
+	a.jobs.items = slices.Insert(a.jobs.items, 0, jobs...)
+	a.pauses.postponed = true
+}
+
+// takePassing removes the jobs that may pass from the mailbox, and returns them.
+func (a *applier) takePassing() (passing []job) {
+	a.jobs.mu.Lock()
+	defer a.jobs.mu.Unlock()
+	blocked := false
+	a.jobs.items = slices.DeleteFunc(a.jobs.items, func(j job) bool {
+		blocked = blocked || j.replica == nil
+		if blocked || !a.mayPass(j.replica.shard) {
+			return false
+		}
+		passing = append(passing, j)
+		return true
+	})
+	return passing
+}
+
+func (a *applier) mayPass(id ident.ShardID) bool {
+	for i := range a.pauses.depth + 1 {
+		if a.progress[i].applying().shard == id {
+			return false
+		}
+	}
+	return a.pauses.counts[id] < a.pauses.counts[a.progress[0].applying().shard]
+}

@@ -1,0 +1,154 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/engine/mem"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// pauseRig is an applier whose shards 1 to 5 each have a list of about 100 nodes.
+type pauseRig struct {
+	*applier
+	engine   *failingCommits
+	replicas map[ident.ShardID]*replicaHandle
+	indexes  map[ident.ShardID]uint64
+	raft     *shard.Replica // words the errors of abandoned runs
+	// done names the jobs in the order of their answers.
+	done   []string
+	faults []error
+}
+
+type failingCommits struct {
+	engine.Engine
+	err error
+}
+
+func (e *failingCommits) Commit(b engine.Batch, sync bool) error {
+	if e.err != nil {
+		return e.err
+	}
+	return e.Engine.Commit(b, sync)
+}
+
+func newPauseRig(t *testing.T) *pauseRig {
+	e := mem.New(mem.Options{})
+	x := &pauseRig{engine: &failingCommits{Engine: e}, replicas: map[ident.ShardID]*replicaHandle{}, indexes: map[ident.ShardID]uint64{}}
+	x.raft = newSingleStore(t, 1, 32<<20, 0).workers[0].replicas[1].raft
+	zero := func() float64 { return 0 }
+	s := &Store{metrics: newMetrics(nil, zero, zero), config: Config{
+		Engine: x.engine, TurnBytes: 4 << 10, Fault: func(err error) { x.faults = append(x.faults, err) },
+	}}
+	x.applier = newApplier(s, newWorker(s, 0))
+	t.Cleanup(x.close)
+	push := encodeOp(collection.RPush, slices.Repeat([]string{fmt.Sprintf("%100d", 0)}, 1000)...)
+	for id := ident.ShardID(1); id <= 5; id++ {
+		x.replicas[id] = newMachine(t, e, id)
+		x.post(x.run(id, "raise", raiseCommand()), x.run(id, "push", &command.Command{Kind: command.Collection, Key: []byte("list"), Value: push}))
+	}
+	x.runOnce()
+	x.done = nil
+	return x
+}
+
+func (x *pauseRig) post(jobs ...job) { x.jobs.post(jobs...) }
+
+func (x *pauseRig) run(id ident.ShardID, name string, c *command.Command) job {
+	x.indexes[id]++
+	data := c.AppendTo(command.AppendHeader(nil, command.Header{Count: 1, Level: level.Newest, Boundary: c.Boundary()}))
+	p := &fsm.Proposal{Done: func(p *fsm.Proposal) {
+		if !p.Outcome.Applied || p.Failure != nil {
+			name += " failed"
+		}
+		x.done = append(x.done, name)
+	}}
+	return job{replica: x.replicas[id], run: shard.Apply{Replica: x.raft, Run: fsm.Run{
+		Entries: []raftpb.Entry{{Index: x.indexes[id], Term: 1, Data: data}},
+		Bound:   []fsm.Bound{{Index: x.indexes[id], Proposals: []*fsm.Proposal{p}}},
+	}}}
+}
+
+func (x *pauseRig) short(id ident.ShardID) job {
+	return x.run(id, fmt.Sprint("short ", id), &command.Command{Kind: command.Put, Key: []byte("k")})
+}
+
+func (x *pauseRig) long(id ident.ShardID) job {
+	op := collection.AppendOp(nil, &collection.Op{Code: collection.LRem, Ints: []int64{0}, Args: [][]byte{[]byte("absent")}})
+	return x.run(id, fmt.Sprint("long ", id), &command.Command{Kind: command.Collection, Key: []byte("list"), Value: op})
+}
+
+type taskFunc func()
+
+func (f taskFunc) execute(*applier) bool {
+	f()
+	return true
+}
+
+func (x *pauseRig) want(t *testing.T, order ...string) {
+	t.Helper()
+	x.runOnce()
+	if !slices.Equal(x.done, order) || len(x.faults) > 0 {
+		t.Errorf("answered in the order %q, want %q; faults: %v", x.done, order, x.faults)
+	}
+}
+
+func TestOtherShardsPassALongOpAndItsOwnShardWaits(t *testing.T) {
+	x := newPauseRig(t)
+	x.post(x.long(2), x.short(2), x.short(3), x.short(1))
+	x.want(t, "short 1", "short 3", "long 2", "short 2")
+}
+
+func TestARunThatArrivesDuringALongOpPassesIt(t *testing.T) {
+	x := newPauseRig(t)
+	x.post(x.long(2), job{replica: x.replicas[1], task: taskFunc(func() { x.post(x.short(2), x.short(3)) })})
+	x.want(t, "short 3", "long 2", "short 2")
+}
+
+func TestNothingPassesATaskThatMayConcernAnyShard(t *testing.T) {
+	x := newPauseRig(t)
+	x.post(x.long(2), x.short(1), job{task: taskFunc(func() { x.done = append(x.done, "task") })}, x.short(3))
+	x.want(t, "short 1", "long 2", "task", "short 3")
+}
+
+func TestShortRunsPassTwoLongOps(t *testing.T) {
+	x := newPauseRig(t)
+	x.post(x.long(1), x.long(2), x.short(3))
+	x.want(t, "short 3", "long 2", "long 1")
+}
+
+func TestALongOpEndsAlthoughAnotherShardKeepsGettingLongOnes(t *testing.T) {
+	x := newPauseRig(t)
+	var more taskFunc
+	more = func() {
+		if len(x.done) < 10 {
+			x.post(x.long(2), job{replica: x.replicas[2], task: more})
+		}
+	}
+	x.post(x.long(1), job{replica: x.replicas[2], task: more})
+	x.runOnce()
+	if at := slices.Index(x.done, "long 1"); at < 0 || at > 1 {
+		t.Errorf("answered in the order %q", x.done)
+	}
+}
+
+func TestAFaultDuringAPauseAnswersEveryRunOnce(t *testing.T) {
+	x := newPauseRig(t)
+	fail := job{replica: x.replicas[1], task: taskFunc(func() { x.engine.err = errors.New("broken") })}
+	x.post(x.long(2), fail, x.short(3), x.short(2))
+	x.runOnce()
+	slices.Sort(x.done)
+	if !slices.Equal(x.done, []string{"long 2 failed", "short 2 failed", "short 3 failed"}) || len(x.faults) != 1 {
+		t.Errorf("answered %q; faults: %v", x.done, x.faults)
+	}
+}

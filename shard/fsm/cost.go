@@ -1,0 +1,48 @@
+package fsm
+
+// Cost is what applying a command took. It is no part of the outcome: a retry that its session answers
+// costs nothing.
+type Cost struct {
+	// Work is that of C11, in which string values count 1/copyDiscount.
+	Work uint32
+	// CreatedBytes is what strings have grown by, beyond the values in the command.
+	CreatedBytes uint32
+}
+
+// copyDiscount is about how much faster a byte is copied than an op reads and decodes it.
+const copyDiscount = 16
+
+// beginCost precedes a command. It returns the argument of cost.
+func (m *Machine) beginCost() (workBefore int) {
+	m.evaluator.Copied, m.evaluator.Created = 0, 0
+	return m.evaluator.Work
+}
+
+// cost follows a command.
+func (m *Machine) cost(workBefore int) Cost {
+	e := &m.evaluator
+	return Cost{Work: uint32(e.Work - workBefore - e.Copied + e.Copied/copyDiscount), CreatedBytes: uint32(e.Created)}
+}
+
+// Pauser lets other machines work in the middle of a long run, even of one op. Pause must not use the
+// machine that calls it. Its error ends the run.
+type Pauser interface{ Pause() error }
+
+// pauses spaces the pauses of one run.
+type pauses struct {
+	pauser                Pauser
+	everyBytes, readBytes int
+}
+
+// minNodeBytes is what a short node counts, because it takes a read too.
+const minNodeBytes = 1 << 10
+
+// count notes a node that an op has read, and pauses if that is due.
+func (p *pauses) count(node []byte) error {
+	p.readBytes += max(len(node), minNodeBytes)
+	if p.readBytes < p.everyBytes || p.pauser == nil {
+		return nil
+	}
+	p.readBytes = 0
+	return p.pauser.Pause()
+}
