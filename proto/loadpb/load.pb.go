@@ -790,10 +790,13 @@ type Usage struct {
 	QuotaRequestsPerSecond uint64   `protobuf:"varint,3,opt,name=quota_requests_per_second,json=quotaRequestsPerSecond,proto3" json:"quota_requests_per_second,omitempty"`
 	QuotaBytesPerSecond    uint64   `protobuf:"varint,4,opt,name=quota_bytes_per_second,json=quotaBytesPerSecond,proto3" json:"quota_bytes_per_second,omitempty"`
 	QuotaKeys              uint64   `protobuf:"varint,5,opt,name=quota_keys,json=quotaKeys,proto3" json:"quota_keys,omitempty"`
-	// Counted only under a quota of keys, and only up to it.
+	// Counted only under a quota of keys, and only up to twice that.
 	Keys uint64 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
 	// A router has refused a request for this quota in the last 10 seconds.
-	Throttled     bool `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	Throttled         bool   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	QuotaStorageBytes uint64 `protobuf:"varint,8,opt,name=quota_storage_bytes,json=quotaStorageBytes,proto3" json:"quota_storage_bytes,omitempty"`
+	// Counted only under a quota of storage, and only up to twice that.
+	StorageBytes  uint64 `protobuf:"varint,9,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +878,20 @@ func (x *Usage) GetThrottled() bool {
 		return x.Throttled
 	}
 	return false
+}
+
+func (x *Usage) GetQuotaStorageBytes() uint64 {
+	if x != nil {
+		return x.QuotaStorageBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
+	}
+	return 0
 }
 
 type SlowRequest struct {
@@ -1534,7 +1551,7 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x05users\x18\x04 \x03(\v2\x18.miruvor.load.v1.KeyUserR\x05users\"M\n" +
 	"\aKeyUser\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12.\n" +
-	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\"\x90\x02\n" +
+	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\"\xe5\x02\n" +
 	"\x05Usage\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x122\n" +
 	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x129\n" +
@@ -1543,7 +1560,9 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\n" +
 	"quota_keys\x18\x05 \x01(\x04R\tquotaKeys\x12\x12\n" +
 	"\x04keys\x18\x06 \x01(\x04R\x04keys\x12\x1c\n" +
-	"\tthrottled\x18\a \x01(\bR\tthrottled\"\xf7\x02\n" +
+	"\tthrottled\x18\a \x01(\bR\tthrottled\x12.\n" +
+	"\x13quota_storage_bytes\x18\b \x01(\x04R\x11quotaStorageBytes\x12#\n" +
+	"\rstorage_bytes\x18\t \x01(\x04R\fstorageBytes\"\xf7\x02\n" +
 	"\vSlowRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x16\n" +
 	"\x06router\x18\x02 \x01(\tR\x06router\x12\x12\n" +

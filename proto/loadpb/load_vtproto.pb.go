@@ -766,6 +766,16 @@ func (m *Usage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.StorageBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StorageBytes))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.QuotaStorageBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.QuotaStorageBytes))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.Throttled {
 		i--
 		if m.Throttled {
@@ -1628,6 +1638,12 @@ func (m *Usage) SizeVT() (n int) {
 	}
 	if m.Throttled {
 		n += 2
+	}
+	if m.QuotaStorageBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.QuotaStorageBytes))
+	}
+	if m.StorageBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.StorageBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3673,6 +3689,44 @@ func (m *Usage) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Throttled = bool(v != 0)
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field QuotaStorageBytes", wireType)
+			}
+			m.QuotaStorageBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.QuotaStorageBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StorageBytes", wireType)
+			}
+			m.StorageBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.StorageBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

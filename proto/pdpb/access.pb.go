@@ -450,7 +450,9 @@ type Quota struct {
 	BytesPerSecond    uint64                 `protobuf:"varint,2,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	Keys              uint64                 `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
 	// Watches that are open at once.
-	Watches       uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
+	Watches uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
+	// Of one copy of the keys, values and elements, before compression.
+	StorageBytes  uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,6 +515,13 @@ func (x *Quota) GetWatches() uint64 {
 	return 0
 }
 
+func (x *Quota) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
+	}
+	return 0
+}
+
 type GetAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -550,10 +559,12 @@ func (*GetAccessRequest) Descriptor() ([]byte, []int) {
 }
 
 type GetAccessResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        *AccessPolicy          `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy *AccessPolicy          `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	// Unset by a driver that would drop Quota.storage_bytes.
+	KnowsStorageQuotas bool `protobuf:"varint,2,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -591,6 +602,13 @@ func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
 		return x.Policy
 	}
 	return nil
+}
+
+func (x *GetAccessResponse) GetKnowsStorageQuotas() bool {
+	if x != nil {
+		return x.KnowsStorageQuotas
+	}
+	return false
 }
 
 type ExportAccessRequest struct {
@@ -679,9 +697,11 @@ type SetAccessRequest struct {
 	// With the revision that was read.
 	Policy *AccessPolicy `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Random, and the same in retries.
-	Nonce         uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Without this, a Quota.storage_bytes of zero keeps the stored limit.
+	KnowsStorageQuotas bool `protobuf:"varint,3,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SetAccessRequest) Reset() {
@@ -728,14 +748,23 @@ func (x *SetAccessRequest) GetNonce() uint64 {
 	return 0
 }
 
+func (x *SetAccessRequest) GetKnowsStorageQuotas() bool {
+	if x != nil {
+		return x.KnowsStorageQuotas
+	}
+	return false
+}
+
 type SetAccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision was outdated, and nothing has changed.
-	Conflict      bool                 `protobuf:"varint,1,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	Revision      uint64               `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Unconfirmed   []*UnconfirmedRouter `protobuf:"bytes,3,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Conflict    bool                 `protobuf:"varint,1,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	Revision    uint64               `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Unconfirmed []*UnconfirmedRouter `protobuf:"bytes,3,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// Unset by a driver that has dropped Quota.storage_bytes.
+	KnowsStorageQuotas bool `protobuf:"varint,4,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SetAccessResponse) Reset() {
@@ -787,6 +816,13 @@ func (x *SetAccessResponse) GetUnconfirmed() []*UnconfirmedRouter {
 		return x.Unconfirmed
 	}
 	return nil
+}
+
+func (x *SetAccessResponse) GetKnowsStorageQuotas() bool {
+	if x != nil {
+		return x.KnowsStorageQuotas
+	}
+	return false
 }
 
 // UnconfirmedRouter may still enforce the policy from before a change.
@@ -1059,25 +1095,29 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\achannel\x18\x03 \x01(\bR\achannel\x12\x12\n" +
 	"\x04read\x18\x04 \x01(\bR\x04read\x12\x14\n" +
 	"\x05write\x18\x05 \x01(\bR\x05write\x12\x14\n" +
-	"\x05admin\x18\x06 \x01(\bR\x05admin\"\x8f\x01\n" +
+	"\x05admin\x18\x06 \x01(\bR\x05admin\"\xb4\x01\n" +
 	"\x05Quota\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x04R\x11requestsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\x04R\x04keys\x12\x18\n" +
-	"\awatches\x18\x04 \x01(\x04R\awatches\"\x12\n" +
-	"\x10GetAccessRequest\"H\n" +
+	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
+	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\"\x12\n" +
+	"\x10GetAccessRequest\"z\n" +
 	"\x11GetAccessResponse\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\x15\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
+	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\"\x15\n" +
 	"\x13ExportAccessRequest\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"]\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\x8f\x01\n" +
 	"\x10SetAccessRequest\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\x8f\x01\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x120\n" +
+	"\x14knows_storage_quotas\x18\x03 \x01(\bR\x12knowsStorageQuotas\"\xc1\x01\n" +
 	"\x11SetAccessResponse\x12\x1a\n" +
 	"\bconflict\x18\x01 \x01(\bR\bconflict\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12B\n" +
-	"\vunconfirmed\x18\x03 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed\"9\n" +
+	"\vunconfirmed\x18\x03 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed\x120\n" +
+	"\x14knows_storage_quotas\x18\x04 \x01(\bR\x12knowsStorageQuotas\"9\n" +
 	"\x11UnconfirmedRouter\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"\x0f\n" +

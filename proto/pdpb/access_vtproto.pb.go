@@ -480,6 +480,11 @@ func (m *Quota) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.StorageBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StorageBytes))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.Watches != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Watches))
 		i--
@@ -565,6 +570,16 @@ func (m *GetAccessResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsStorageQuotas {
+		i--
+		if m.KnowsStorageQuotas {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x10
 	}
 	if m.Policy != nil {
 		size, err := m.Policy.MarshalToSizedBufferVT(dAtA[:i])
@@ -685,6 +700,16 @@ func (m *SetAccessRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KnowsStorageQuotas {
+		i--
+		if m.KnowsStorageQuotas {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
+	}
 	if m.Nonce != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Nonce))
 		i--
@@ -732,6 +757,16 @@ func (m *SetAccessResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsStorageQuotas {
+		i--
+		if m.KnowsStorageQuotas {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
 	}
 	if len(m.Unconfirmed) > 0 {
 		for iNdEx := len(m.Unconfirmed) - 1; iNdEx >= 0; iNdEx-- {
@@ -1172,6 +1207,9 @@ func (m *Quota) SizeVT() (n int) {
 	if m.Watches != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Watches))
 	}
+	if m.StorageBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.StorageBytes))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1195,6 +1233,9 @@ func (m *GetAccessResponse) SizeVT() (n int) {
 	if m.Policy != nil {
 		l = m.Policy.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.KnowsStorageQuotas {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1237,6 +1278,9 @@ func (m *SetAccessRequest) SizeVT() (n int) {
 	if m.Nonce != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Nonce))
 	}
+	if m.KnowsStorageQuotas {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1258,6 +1302,9 @@ func (m *SetAccessResponse) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.KnowsStorageQuotas {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2529,6 +2576,25 @@ func (m *Quota) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StorageBytes", wireType)
+			}
+			m.StorageBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.StorageBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2667,6 +2733,26 @@ func (m *GetAccessResponse) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsStorageQuotas", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsStorageQuotas = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2911,6 +2997,26 @@ func (m *SetAccessRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsStorageQuotas", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsStorageQuotas = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3035,6 +3141,26 @@ func (m *SetAccessResponse) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsStorageQuotas", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsStorageQuotas = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

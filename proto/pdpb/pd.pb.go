@@ -3329,9 +3329,11 @@ type RouterReport struct {
 	PeerAddr string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	PeerId   string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	// Only in AttachRouter, after RouterAck.wants_state, and then at least each second.
-	State         *RouterState `protobuf:"bytes,97,opt,name=state,proto3" json:"state,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	State *RouterState `protobuf:"bytes,97,opt,name=state,proto3" json:"state,omitempty"`
+	// Unset by a router that ignores Quota.storage_bytes.
+	KnowsStorageQuotas bool `protobuf:"varint,98,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RouterReport) Reset() {
@@ -3418,6 +3420,13 @@ func (x *RouterReport) GetState() *RouterState {
 		return x.State
 	}
 	return nil
+}
+
+func (x *RouterReport) GetKnowsStorageQuotas() bool {
+	if x != nil {
+		return x.KnowsStorageQuotas
+	}
+	return false
 }
 
 // RouterState is for the placement driver alone, which does not pass it on.
@@ -4866,7 +4875,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x123\n" +
 	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
 	"\vaccess_only\x18L \x01(\bR\n" +
-	"accessOnly\"\x95\x02\n" +
+	"accessOnly\"\xc7\x02\n" +
 	"\fRouterReport\x12\x1b\n" +
 	"\tgrpc_addr\x18\x01 \x01(\tR\bgrpcAddr\x12\x1d\n" +
 	"\n" +
@@ -4876,7 +4885,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x1b\n" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
-	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\"\xac\x01\n" +
+	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xac\x01\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +

@@ -294,13 +294,15 @@ func (x *ForwardResponse) GetResults() []*Result {
 }
 
 type Op struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Verb          Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=miruvor.relay.v1.Verb" json:"verb,omitempty"`
-	Kind          Kind                   `protobuf:"varint,2,opt,name=kind,proto3,enum=miruvor.relay.v1.Kind" json:"kind,omitempty"`
-	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
-	Hash          uint32                 `protobuf:"varint,5,opt,name=hash,proto3" json:"hash,omitempty"`
-	DurationUs    int64                  `protobuf:"varint,6,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Verb       Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=miruvor.relay.v1.Verb" json:"verb,omitempty"`
+	Kind       Kind                   `protobuf:"varint,2,opt,name=kind,proto3,enum=miruvor.relay.v1.Kind" json:"kind,omitempty"`
+	Name       []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Payload    []byte                 `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
+	Hash       uint32                 `protobuf:"varint,5,opt,name=hash,proto3" json:"hash,omitempty"`
+	DurationUs int64                  `protobuf:"varint,6,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
+	// The user whose share of the cache holds a loaded script.
+	Owner         string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +379,13 @@ func (x *Op) GetDurationUs() int64 {
 	return 0
 }
 
+func (x *Op) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -450,7 +459,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12&\n" +
 	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\"E\n" +
 	"\x0fForwardResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\"\xbf\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\"\xd5\x01\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -458,7 +467,8 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12\x12\n" +
 	"\x04hash\x18\x05 \x01(\rR\x04hash\x12\x1f\n" +
 	"\vduration_us\x18\x06 \x01(\x03R\n" +
-	"durationUs\"R\n" +
+	"durationUs\x12\x14\n" +
+	"\x05owner\x18\a \x01(\tR\x05owner\"R\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\fR\x05names\x12\x1c\n" +
