@@ -80,7 +80,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		c.tree, err = tree.Open(nil, nil, limits)
 	case !spec.accepts(s.Type):
 		err = errWrongType
-	case op.Code != Load && IsLoading(s.Body):
+	case op.Code != Load && op.Code != Size && IsLoading(s.Body):
 		err = errLoading
 	default:
 		c.typ = s.Type

@@ -84,6 +84,7 @@ const (
 	reads    actions = 1 << iota // the reply holds stored data
 	writes                       // it may change the key
 	grows                        // it may add data
+	delivers                     // it may add a consumer and pending entries
 	replaces                     // it ignores what the key holds, and must add an element
 )
 
@@ -101,6 +102,7 @@ func newTable() (t [256]spec) {
 	}
 	add(String, dumpOps)
 	add(String, usageOps)
+	add(String, sizeOps)
 	for typ := Hash; typ.IsCollection(); typ++ {
 		add(typ, layouts[typ].ops)
 	}
@@ -122,6 +124,9 @@ func (c Code) Writes() bool { return table[c].does&writes != 0 }
 
 // Grows reports whether the op may add data.
 func (c Code) Grows() bool { return table[c].does&grows != 0 }
+
+// Delivers reports whether the op gives entries of a stream to a consumer, which it may create.
+func (c Code) Delivers() bool { return table[c].does&delivers != 0 }
 
 // Type returns the type of the op's key, or String if it works on all collections.
 func (c Code) Type() Type { return table[c].typ }

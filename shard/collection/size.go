@@ -1,0 +1,78 @@
+package collection
+
+// Size measures the tree of a collection for a quota of storage, in steps (C27). It begins at the rank
+// Ints[0], and replies with the bytes of some entries and the rank of the next one, or 0 at the end.
+// It also works while the key is loading. It travels only in gets, so no feature level has it.
+const Size Code = 4
+
+const (
+	// sizeWork bounds one step of Size. It reads no large values.
+	sizeWork = 1 << 20
+	// lengthBytes is the least that a leaf needs for the lengths of an entry's key and value.
+	lengthBytes = 2
+	// wordBytes is the most that a layout adds to a word: hashes, numbers and lengths.
+	wordBytes = 40
+	// pendingBytes is what the two entries for a delivery take beside the names in them.
+	pendingBytes = 64
+)
+
+var sizeOps = []spec{{code: Size, name: "size", does: reads, ints: 1, run: measure}}
+
+func measure(c *call, op *Op) error {
+	var bytes uint64
+	next := uint64(max(0, op.Int(0)))
+	for e := range c.tree.Ascend(next, c.tree.Len()) {
+		bytes += uint64(lengthBytes + len(e.Key) + e.Size())
+		next++
+		if c.tree.Work() >= sizeWork {
+			break
+		}
+	}
+	if next >= c.tree.Len() {
+		next = 0
+	}
+	c.reply.Begin(KindArray)
+	c.reply.Count(bytes)
+	c.reply.Count(next)
+	c.reply.End()
+	return nil
+}
+
+// IsWhole reports whether the body of a head holds all its elements.
+func IsWhole(body []byte) bool {
+	children, err := Children(body)
+	return err == nil && len(children) == 0
+}
+
+// MaxAdded bounds what an encoded op that Grows adds to the Size of its key.
+func MaxAdded(encoded []byte) int {
+	op, err := ParseOp(encoded)
+	switch {
+	case err != nil:
+		return 0
+	case op.Code == Load: // it may hold a sorted set or pending entries
+		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, maxPieceElements)
+	case op.Code.Type() == SortedSet:
+		return 2*len(encoded) + wordBytes*len(op.Args)
+	}
+	return len(encoded) + wordBytes*len(op.Args)
+}
+
+// AddedByDelivery bounds what an encoded op that Delivers has added to the Size of its key. Only its
+// reply shows how many entries have become pending.
+func AddedByDelivery(encoded []byte, r Reply) int {
+	op, err := ParseOp(encoded)
+	if err != nil {
+		return 0
+	}
+	entries, items := r.Next()
+	if op.Code == XAutoClaim {
+		_, items = items.Next() // the cursor
+		entries, _ = items.Next()
+	}
+	if op.Code == XReadGroup && (op.Has(XNoAck) || !op.Has(XNew)) {
+		entries.Len = 0
+	}
+	names := len(op.Arg(0)) + len(op.Arg(1))
+	return names + wordBytes + entries.Len*(2*names+pendingBytes)
+}

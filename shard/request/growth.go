@@ -1,0 +1,60 @@
+package request
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// GrowingWrites yields the writes of a request that may add data, those of both branches included.
+func GrowingWrites(r *kvpb.Request) iter.Seq[*write.Write] {
+	return func(yield func(*write.Write) bool) {
+		for _, call := range callsOf(r, slices.Concat(TxnOf(r).GetThenOps(), TxnOf(r).GetElseOps())) {
+			if w := write.Of(call); w.Op != 0 && w.Growth() != write.AddsNothing && !yield(&w) {
+				return
+			}
+		}
+	}
+}
+
+// AddedByDeliveries bounds the bytes that the deliveries in a request have added to their streams.
+func AddedByDeliveries(r *kvpb.Request, got *kvpb.Response) (bytes int) {
+	answers := answersOf(got)
+	for i, call := range callsOf(r, write.Branch(TxnOf(r), txnResponseOf(got))) {
+		if op := call.GetGeneric(); isOp(op) && collection.CodeOf(op.Value).Delivers() && i < len(answers) {
+			bytes += collection.AddedByDelivery(op.Value, answers[i].GetGeneric().GetText())
+		}
+	}
+	return bytes
+}
+
+// callsOf returns the writes of a batch, the given ops of a Txn, or else the request itself.
+func callsOf(r *kvpb.Request, ops []*kvpb.TxnOp) (calls []write.Call) {
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		calls = append(calls, w)
+	}
+	for _, op := range ops {
+		calls = append(calls, op.GetWrite())
+	}
+	if calls == nil {
+		return []write.Call{r}
+	}
+	return calls
+}
+
+// answersOf is callsOf for a response.
+func answersOf(r *kvpb.Response) (answers []write.Answer) {
+	for _, a := range r.GetBatchWrite().GetAnswers() {
+		answers = append(answers, a)
+	}
+	for _, a := range txnResponseOf(r).GetAnswers() {
+		answers = append(answers, a.GetWrite())
+	}
+	if answers == nil {
+		return []write.Answer{r}
+	}
+	return answers
+}

@@ -1,0 +1,66 @@
+package write
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// Growth is the most that a write can add to the stored data. It decides which quota refuses it (C24).
+type Growth uint8
+
+const (
+	// AddsNothing removes data, or changes it in place.
+	AddsNothing Growth = iota
+	// AddsDeliveries notes which consumer has the entries of a stream.
+	AddsDeliveries
+	// AddsBytes may enlarge a string that exists.
+	AddsBytes
+	// AddsKeys may create its key, or add elements.
+	AddsKeys
+)
+
+// numberBytes is more than the text of a sum usually has.
+const numberBytes = 32
+
+// Growth classifies the write. An operation that is not named here may create its key.
+func (w *Write) Growth() Growth {
+	expected, byValue := w.Condition.GetIs().(*kvpb.Condition_Value)
+	switch {
+	case w.Op == command.Collection:
+		return growthOfOp(collection.CodeOf(w.Value))
+	case w.Op == command.Delete, w.Op == command.Expire:
+		return AddsNothing
+	case w.Op == command.Put && byValue && len(w.Value) <= len(expected.Value):
+		return AddsNothing
+	case byValue, w.Condition.GetPresent(), w.Condition.GetVersion() != 0:
+		return AddsBytes
+	}
+	return AddsKeys
+}
+
+func growthOfOp(code collection.Code) Growth {
+	switch {
+	case code.Grows():
+		return AddsKeys
+	case code.Delivers():
+		return AddsDeliveries
+	}
+	return AddsNothing
+}
+
+// MaxAdded bounds the bytes that a write which grows adds, without the zeros before its Offset. A
+// delivery adds more; see collection.AddedByDelivery.
+func (w *Write) MaxAdded() int {
+	switch w.Op {
+	case command.Collection:
+		return len(w.Key) + collection.MaxAdded(w.Value)
+	case command.Increment, command.IncrementFloat:
+		return len(w.Key) + numberBytes
+	default:
+		return len(w.Key) + len(w.Value)
+	}
+}
+
+// Offset is the byte at which the write begins. A shorter value is filled with zeros up to it.
+func (w *Write) Offset() int { return int(min(max(0, w.Op.Offset(w.Number)), command.MaxValue)) }
