@@ -3,12 +3,14 @@ package router_test
 import (
 	"bufio"
 	"context"
+	"encoding/base64"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // eventSource reads server-sent events as a browser does.
@@ -20,12 +22,17 @@ type eventSource struct {
 
 func (h *fixture) eventSource(t *testing.T, query, lastID string) *eventSource {
 	t.Helper()
+	return openEventSource(t, new(http.Client), "http://"+h.router.HTTPAddr()+"/v1/watch?"+query, lastID)
+}
+
+func openEventSource(t *testing.T, client *http.Client, url, lastID string) *eventSource {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.router.HTTPAddr()+"/v1/watch?"+query, nil)
+	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	r.Header.Set("Accept", "text/event-stream")
 	r.Header.Set("Last-Event-ID", lastID)
-	response, err := new(http.Client).Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,15 +43,32 @@ func (h *fixture) eventSource(t *testing.T, query, lastID string) *eventSource {
 	return &eventSource{t, bufio.NewScanner(response.Body), lastID}
 }
 
-// want checks the name of the next event and a part of its data.
+// next returns the fields of the next event, or nil at the end. Like Firefox, it drops a block without data.
+func (s *eventSource) next() map[string]string {
+	fields := map[string]string{}
+	for s.lines.Scan() {
+		name, value, _ := strings.Cut(s.lines.Text(), ":")
+		switch {
+		case name != "":
+			fields[name] = strings.TrimPrefix(value, " ")
+		case fields["data"] == "":
+			clear(fields)
+		default:
+			if id, ok := fields["id"]; ok {
+				s.lastID = id
+			}
+			return fields
+		}
+	}
+	return nil
+}
+
+// want checks the next event that has a name, and a part of its data.
 func (s *eventSource) want(event, part string) {
 	s.t.Helper()
-	fields := map[string]string{}
-	for s.lines.Scan() && (s.lines.Text() != "" || fields["data"] == "") {
-		name, value, _ := strings.Cut(s.lines.Text(), ":")
-		if fields[name] = strings.TrimPrefix(value, " "); name == "id" {
-			s.lastID = fields[name]
-		}
+	fields := s.next()
+	for fields != nil && fields["event"] == "" {
+		fields = s.next()
 	}
 	if fields["event"] != event || !strings.Contains(fields["data"], part) {
 		s.t.Fatalf("event %v, want %s with %s", fields, event, part)
@@ -103,4 +127,35 @@ func TestAnEventSourceWithAnOldTokenInItsURLGetsTheState(t *testing.T) {
 	s.want("reset", "")
 	s.want("put", `"value":"1"`)
 	s.want("ready", "")
+}
+
+func TestAnEventSourceGetsEachTokenWithDataAndLearnsWhenItHasCaughtUp(t *testing.T) {
+	h := open(t, 1, router.Config{})
+	s := h.eventSource(t, "", "")
+	s.want("ready", "{}")
+	first := s.lastID
+	h.put(t, "k", "1")
+	s.want("put", "")
+	if token := s.next(); token["event"] != "" || s.lastID == first {
+		t.Errorf("after a change comes %v", token)
+	}
+
+	s = h.eventSource(t, "", first)
+	s.want("ready", `{"catching_up":true}`)
+	s.want("put", "")
+	for token := s.next(); token["data"] != "{}"; token = s.next() {
+		if token["data"] != `{"catching_up":true}` {
+			t.Fatalf("before the watch has caught up comes %v", token)
+		}
+	}
+}
+
+func TestTheLongestTokenAndBoundsFitTheHeadOfARequest(t *testing.T) {
+	h := open(t, 1, router.Config{})
+	const shards, bytesPerShard = 4096, 16
+	token := base64.RawURLEncoding.EncodeToString(make([]byte, 17+shards*bytesPerShard))
+	query := "start=" + strings.Repeat("%FE", command.MaxKey) + "&end=" + strings.Repeat("%FF", command.MaxKey) + "&resume_token=" + token
+	if status, body := h.web(t, http.MethodGet, "/v1/watch?"+query, ""); !strings.Contains(body, "the resume token is malformed") {
+		t.Errorf("the token was not read: %d %s", status, body)
+	}
 }

@@ -59,8 +59,8 @@ type Config struct {
 	// MaxClients bounds the connections: 10,000. A further one is answered BUSY
 	// and closed.
 	MaxClients int
-	// MaxHeaderBytes bounds the head of a request: 64 KiB, five times what the
-	// longest key takes when all of it is escaped.
+	// MaxHeaderBytes bounds the head of a request: 128 KiB. The longest resume token of a
+	// watch takes 86 KiB, and its start and end 24 KiB when all their bytes are escaped.
 	MaxHeaderBytes int
 	// MaxValueBytes bounds the body of a put: 4 MiB.
 	MaxValueBytes int64
@@ -84,7 +84,7 @@ func (c Config) withDefaults() Config {
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Minute)
 	c.BodyTimeout = cmp.Or(c.BodyTimeout, 5*time.Second)
 	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
-	c.MaxHeaderBytes = cmp.Or(c.MaxHeaderBytes, 64<<10)
+	c.MaxHeaderBytes = cmp.Or(c.MaxHeaderBytes, 128<<10)
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, 4<<20)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 12<<20)
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 256<<20)

@@ -123,7 +123,7 @@ func TestAPartialRequestTimesOut(t *testing.T) {
 	if got := raw(t, h, "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf"); !strings.Contains(got, " 400 ") {
 		t.Errorf("%q", got)
 	}
-	if got := raw(t, h, "GET /v1/kv/"+strings.Repeat("k", 100<<10)+" HTTP/1.1\r\nHost: x\r\n\r\n"); !strings.Contains(got, " 431 ") {
+	if got := raw(t, h, "GET /v1/kv/"+strings.Repeat("k", 200<<10)+" HTTP/1.1\r\nHost: x\r\n\r\n"); !strings.Contains(got, " 431 ") {
 		t.Errorf("%q", got)
 	}
 	if h.data.Len() > 0 {

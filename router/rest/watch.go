@@ -50,7 +50,8 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 		h.multiplexed.Release(1)
 		defer h.multiplexed.ForceAcquire(1)
 	}
-	out := newEventOutput(w, h.config.WriteTimeout, request.KeysOnly)
+	out := newEventOutput(w, h.config.WriteTimeout)
+	out.keysOnly, out.forEventSource = request.KeysOnly, isEventSource(r)
 	sink := watch.Sink{Budget: h.budget, Copies: 1, Send: func(m *kvpb.WatchResponse, charged int) error {
 		defer h.budget.Release(charged)
 		if r.Method == http.MethodHead {
@@ -82,11 +83,15 @@ func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 // refuseRequest is refuse for a request that may be a browser's watch. An EventSource gives up for
 // good at any status but 200. So it gets a temporary refusal as an event, and connects again.
 func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
-	if r.URL.Path != watchPath || !strings.Contains(r.Header.Get("Accept"), eventStream) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
+	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
 		refuse(w, d)
 		return
 	}
-	newEventOutput(w, time.Second, false).fail(d, false)
+	newEventOutput(w, time.Second).fail(d, false)
+}
+
+func isEventSource(r *http.Request) bool {
+	return strings.Contains(r.Header.Get("Accept"), eventStream)
 }
 
 // eventOutput writes a watch as server-sent events:
@@ -95,13 +100,15 @@ func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) 
 //	data: {"key":"a","value":"1","version":"281474976710657"}
 //
 //	id: AQ...
+//	data: {}
 //
 // The names of events are reset, put, delete, expire, ready and failure.
 type eventOutput struct {
-	w        http.ResponseWriter
-	control  *http.ResponseController
-	timeout  time.Duration // for the client to take a message
-	keysOnly bool
+	w              http.ResponseWriter
+	control        *http.ResponseController
+	timeout        time.Duration // for the client to take a message
+	keysOnly       bool
+	forEventSource bool
 
 	buf    bytes.Buffer
 	encode *json.Encoder // into buf
@@ -113,8 +120,8 @@ var eventNames = map[kvpb.ChangeKind]string{
 	kvpb.ChangeKind_CHANGE_KIND_PUT: "put", kvpb.ChangeKind_CHANGE_KIND_DELETE: "delete", kvpb.ChangeKind_CHANGE_KIND_EXPIRE: "expire",
 }
 
-func newEventOutput(w http.ResponseWriter, timeout time.Duration, keysOnly bool) *eventOutput {
-	o := &eventOutput{w: w, control: http.NewResponseController(w), timeout: timeout, keysOnly: keysOnly}
+func newEventOutput(w http.ResponseWriter, timeout time.Duration) *eventOutput {
+	o := &eventOutput{w: w, control: http.NewResponseController(w), timeout: timeout}
 	o.encode = encoder(&o.buf)
 	return o
 }
@@ -143,14 +150,27 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 		}
 	}
 	if len(m.ResumeToken) > 0 {
-		o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(m.ResumeToken) + "\n")
-		if !o.ready {
-			o.buf.WriteString("event: ready\ndata: {}\n")
-		}
-		o.ready = true
-		o.buf.WriteByte('\n')
+		o.token(m)
 	}
 	return o.flush()
+}
+
+// token buffers the token of a message. Firefox drops an ID that has no data, so an EventSource gets
+// some. That event has no name, because clients may take an unknown name for an error.
+func (o *eventOutput) token(m *kvpb.WatchResponse) {
+	o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(watch.PackToken(m.ResumeToken)) + "\n")
+	data := "data: {}\n"
+	if m.CatchingUp {
+		data = `data: {"catching_up":true}` + "\n"
+	}
+	switch {
+	case !o.ready:
+		o.buf.WriteString("event: ready\n" + data)
+	case o.forEventSource:
+		o.buf.WriteString(data)
+	}
+	o.ready = true
+	o.buf.WriteByte('\n')
 }
 
 // change buffers a small change, and sends a large one at once. JSON has no raw line breaks, so no

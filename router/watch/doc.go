@@ -22,7 +22,7 @@
 //	many watches on one stream                    shared.go, shared_member.go, shared_batch.go
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go
-//	the format of a token; a metric               token.go; metrics.go
+//	the format of a token; a metric               token.go, token_pack.go; metrics.go
 //
 // The package knows no listener and must not import one.
 package watch

@@ -63,7 +63,7 @@ func appendMark(b []byte, m mark) []byte {
 
 func endToken(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
 
-// parseToken returns marks that cover the hashes of the selection.
+// parseToken returns marks that cover the hashes of the selection. The token may be packed.
 func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *kvpb.ErrorDetail) {
 	malformed := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token is malformed: pass one of an earlier watch unchanged")
 	body := token[:max(0, len(token)-checksumBytes)]
@@ -75,12 +75,19 @@ func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *k
 	case binary.BigEndian.Uint32(body[9:]) != s.checksum():
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token belongs to a watch of other keys: give the same key, prefix or range")
 	}
-	if from := ident.ClusterID(binary.BigEndian.Uint64(body[1:])); from != cluster {
+	from, rest := ident.ClusterID(binary.BigEndian.Uint64(body[1:])), body[tokenHeadBytes:]
+	if isPacked(body) {
+		var ok bool
+		if from, rest, ok = unpackRanges(rest); !ok {
+			return nil, malformed
+		}
+	}
+	if from != cluster {
 		return nil, kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE,
 			"the resume token is of cluster %v, and this is cluster %v: watch again without the token, with the state first", from, cluster)
 	}
 	var marks []mark
-	next, rest := uint64(s.hashes.First), body[tokenHeadBytes:]
+	next := uint64(s.hashes.First)
 	for ; len(rest) >= tokenPartBytes; rest = rest[tokenPartBytes:] {
 		last := binary.BigEndian.Uint32(rest)
 		if uint64(last) < next || len(marks) == maxParts {

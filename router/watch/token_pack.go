@@ -1,0 +1,111 @@
+package watch
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A packed token says the same as a plain one in a fraction of the bytes, for HTTP headers (F21):
+//
+//	format u8, packedMark u64, checksum of the selection u32, cluster u64
+//	number of shapes u16; for each: hashes - 1 u32, generation u32
+//	number of ranges u16, order u8
+//	for each range, as bits: index of its shape; version - previous version, zigzag, by writeNumber
+//	checksum of all this u32
+//
+// It has the head of a plain token of another cluster. So a router that knows only plain tokens
+// answers HISTORY_GONE, from which clients recover, and not INVALID_ARGUMENT, at which they give up.
+const (
+	packedMark = math.MaxUint64
+	// maxPlainRanges have a plain token of 7,490 characters in base64. Proxies commonly allow 8 KiB.
+	maxPlainRanges = 350
+)
+
+// shape is what many ranges have in common: shards begin with one size, and split into halves.
+type shape struct{ hashesLess1, generation uint32 }
+
+// PackToken returns a token that resumes like the given one, and is shorter if that is too long for proxies.
+func PackToken(token []byte) []byte {
+	ranges := (len(token) - tokenHeadBytes - checksumBytes) / tokenPartBytes
+	if ranges <= maxPlainRanges || isPacked(token) {
+		return token
+	}
+	shapes, indexes, steps := columnsOf(token[tokenHeadBytes : len(token)-checksumBytes])
+	b := beginToken(nil, packedMark, binary.BigEndian.Uint32(token[9:]), 0)
+	b = append(b, token[1:9]...)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(shapes)))
+	for _, s := range shapes {
+		b = binary.BigEndian.AppendUint32(b, s.hashesLess1)
+		b = binary.BigEndian.AppendUint32(b, s.generation)
+	}
+	b = binary.BigEndian.AppendUint16(b, uint16(ranges))
+	order := bestOrder(steps)
+	w := bitWriter{bytes: append(b, byte(order))}
+	for i, step := range steps {
+		w.write(uint64(indexes[i]), indexBits(len(shapes)))
+		w.writeNumber(step, order)
+	}
+	if packed := endToken(w.bytes); len(packed) < len(token) {
+		return packed
+	}
+	return token
+}
+
+func isPacked(token []byte) bool { return binary.BigEndian.Uint64(token[1:]) == packedMark }
+
+// columnsOf takes the ranges of a plain token apart.
+func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
+	indexes, steps = make([]int, 0, len(ranges)/tokenPartBytes), make([]uint64, 0, len(ranges)/tokenPartBytes)
+	known := map[shape]int{}
+	var first uint32
+	var previous uint64
+	for ; len(ranges) > 0; ranges = ranges[tokenPartBytes:] {
+		last, version := binary.BigEndian.Uint32(ranges), binary.BigEndian.Uint64(ranges[8:])
+		s := shape{last - first, binary.BigEndian.Uint32(ranges[4:])}
+		index, ok := known[s]
+		if !ok {
+			index = len(shapes)
+			known[s] = index
+			shapes = append(shapes, s)
+		}
+		indexes = append(indexes, index)
+		step := int64(version - previous)
+		steps = append(steps, uint64(step<<1^step>>63))
+		first, previous = last+1, version
+	}
+	return shapes, indexes, steps
+}
+
+func indexBits(shapes int) int { return bits.Len(uint(shapes - 1)) }
+
+// unpackRanges returns the cluster and the ranges of a packed token as a plain one has them. It takes
+// what lies between the head and the checksum.
+func unpackRanges(packed []byte) (cluster ident.ClusterID, ranges []byte, ok bool) {
+	r := bitReader{bytes: packed}
+	cluster = ident.ClusterID(r.read(64))
+	var shapes []shape
+	for n := r.read(16); n > 0 && !r.failed; n-- {
+		shapes = append(shapes, shape{uint32(r.read(32)), uint32(r.read(32))})
+	}
+	count, order := r.read(16), int(r.read(8))
+	if len(shapes) == 0 || count > maxParts {
+		return 0, nil, false
+	}
+	var m mark
+	m.hashes.Last = math.MaxUint32 // so that the first range begins at 0
+	for range count {
+		index, step := r.read(indexBits(len(shapes))), r.readNumber(order)
+		if r.failed || index >= uint64(len(shapes)) {
+			return 0, nil, false
+		}
+		m.hashes.Last += partition.Hash(shapes[index].hashesLess1) + 1
+		m.generation = shapes[index].generation
+		m.version += step>>1 ^ -(step & 1)
+		ranges = appendMark(ranges, m)
+	}
+	return cluster, ranges, true
+}
