@@ -42,23 +42,24 @@ func (s *server) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.B
 		return &kvpb.BatchGetResponse{}, nil
 	}
 	b.held.limiter = s.gathered
+	b.omitStrings = r.OmitValues && r.WithPieces
 	deadline := s.deadline(ctx)
 	for i, key := range r.Keys {
 		get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
-			Key: key, Stale: r.Stale, OmitValue: r.OmitValues, WithTypes: r.WithTypes,
+			Key: key, Stale: r.Stale, OmitValue: r.OmitValues && !r.WithPieces, WithTypes: r.WithTypes, WithHead: r.WithPieces,
 		}}}
 		s.dispatcher.Start(rest, get, deadline, func(response *kvpb.Response) { b.put(i, response) })
 	}
 	select {
 	case <-b.complete:
-		return &kvpb.BatchGetResponse{Answers: b.answers}, nil
+		return b.response(), nil
 	case <-ctx.Done():
 	}
 	if clientGone(ctx) {
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 	<-b.complete
-	return &kvpb.BatchGetResponse{Answers: b.answers}, nil
+	return b.response(), nil
 }
 
 // batch collects the responses of one BatchGet in request order.
@@ -69,6 +70,8 @@ type batch struct {
 	enough   func() // ends the wait for more values
 	missing  atomic.Int64
 	complete chan struct{} // closed when nothing is missing
+	// omitStrings drops values that were read only because a get of a head cannot omit them.
+	omitStrings bool
 }
 
 func (b *batch) put(i int, r *kvpb.Response) {
@@ -82,6 +85,9 @@ func (b *batch) put(i int, r *kvpb.Response) {
 // resultOf drops values that no longer fit the message, so they do not pile up in memory. It
 // also cancels the remaining reads, which would only delay other clients.
 func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
+	if got := r.GetGet(); b.omitStrings && got != nil && got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+		got.Value = nil
+	}
 	if b.bytes.Add(int64(r.SizeVT())) > dispatch.MaxResponseBytes {
 		b.enough()
 		r = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values of this batch exceed %d bytes: ask for fewer keys at once", dispatch.MaxResponseBytes))
@@ -91,4 +97,27 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 		return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Error{Error: d}}
 	}
 	return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: r.GetGet()}}
+}
+
+// response replaces each head by its piece, if that fits the message too. It runs on the goroutine of
+// the call, so that no store's stream waits for it.
+func (b *batch) response() *kvpb.BatchGetResponse {
+	room := dispatch.MaxResponseBytes - int(b.bytes.Load())
+	for _, answer := range b.answers {
+		got := answer.GetValue()
+		if got == nil {
+			continue
+		}
+		got.Level, got.NowMs = 0, 0
+		if got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+			continue
+		}
+		piece := pieceInHead(got.Type, got.Value)
+		room -= len(piece) - len(got.Value)
+		got.Value, got.Length = nil, 0
+		if room >= 0 {
+			got.Value = piece
+		}
+	}
+	return &kvpb.BatchGetResponse{Answers: b.answers}
 }

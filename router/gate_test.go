@@ -40,6 +40,7 @@ func largestRequests() map[string]proto.Message {
 	ifValue := &kvpb.Condition{Is: &kvpb.Condition_Value{Value: value}}
 	put := &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: key, Value: value[:4000]}}}
 	batch := &kvpb.BatchWriteRequest{Writes: slices.Repeat([]*kvpb.Write{put}, command.MaxBatch)}
+	load := &kvpb.LoadRequest{Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_LIST, Elements: []*kvpb.Element{{Words: [][]byte{value[:4000]}}}}}
 	return map[string]proto.Message{
 		"Get":            &kvpb.GetRequest{Key: key},
 		"Put":            &kvpb.PutRequest{Key: key, Value: value, Condition: ifValue},
@@ -54,6 +55,7 @@ func largestRequests() map[string]proto.Message {
 		"Txn":            &kvpb.TxnRequest{ThenOps: slices.Repeat([]*kvpb.TxnOp{{Is: &kvpb.TxnOp_Write{Write: put}}}, command.MaxBatch)},
 		"Dump":           &kvpb.DumpRequest{Key: key},
 		"Load":           &kvpb.LoadRequest{Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_HASH, Elements: []*kvpb.Element{{Words: [][]byte{key, value}}}}},
+		"BatchLoad":      &kvpb.BatchLoadRequest{Loads: slices.Repeat([]*kvpb.LoadRequest{load}, command.MaxBatch)},
 		"Scan":           &kvpb.ScanRequest{Prefix: key},
 		"DeleteRange":    &kvpb.DeleteRangeRequest{Prefix: key},
 		"Stream":         &kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1, Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}}, 2)},

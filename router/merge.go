@@ -68,6 +68,7 @@ type span struct {
 	reverse    bool
 	keysOnly   bool
 	anyType    bool // the client accepts collections
+	withPieces bool
 	stale      *kvpb.Stale
 }
 
@@ -86,7 +87,7 @@ func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, hel
 }
 
 func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
-	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, stale: r.Stale}
+	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, withPieces: r.WithPieces, stale: r.Stale}
 	s.start, s.end = bounds(r.Prefix, r.Start, r.End)
 	if len(r.PageToken) == 0 {
 		return s, nil
@@ -177,6 +178,9 @@ func (m *merge) pop() (*kvpb.Record, error) {
 	record := c.records[0]
 	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !m.span.anyType {
 		return nil, kvpb.Error(write.ScanMetCollection(record.Key, collection.Type(record.Type)))
+	}
+	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+		record.Value = pieceInHead(record.Type, record.Value)
 	}
 	c.records = c.records[1:]
 	m.limit--
@@ -283,6 +287,7 @@ func (c *cursor) requestPage() {
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
 		WithTypes:  true, // only pop knows whether the scan gets as far as a collection
+		WithHeads:  c.remaining.withPieces,
 	}
 	if c.merged {
 		r.Others = parts.Others(c.pieces, c.target.Pin.Shard)

@@ -107,7 +107,7 @@ func (b *pageBuilder) add(key, value []byte, at readTime) error {
 		return kvpb.Error(write.ScanMetCollection(page.Last, record.Type))
 	}
 	found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
-	if !ask.KeysOnly && record.Type == collection.String {
+	if !ask.KeysOnly && (record.Type == collection.String || ask.WithHeads) {
 		found.Value = append([]byte(nil), record.Value...)
 	}
 	b.room -= len(found.Key) + len(found.Value) + 16

@@ -841,7 +841,7 @@ type Record struct {
 	ExpiryMs uint64 `protobuf:"varint,4,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
 	// The value was left out because the answer would have become too large.
 	ValueOmitted bool `protobuf:"varint,5,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
-	// A collection has no value here.
+	// A collection has no value here, except in a scan with with_pieces.
 	Type          ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2142,7 +2142,9 @@ type BatchGetRequest struct {
 	// Needs feature level 6.
 	OneMoment bool `protobuf:"varint,4,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	// As in a get.
-	WithTypes     bool `protobuf:"varint,5,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	WithTypes bool `protobuf:"varint,5,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	// As in a scan. omit_values then applies only to strings. It has no effect with one_moment.
+	WithPieces    bool `protobuf:"varint,6,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2208,6 +2210,13 @@ func (x *BatchGetRequest) GetOneMoment() bool {
 func (x *BatchGetRequest) GetWithTypes() bool {
 	if x != nil {
 		return x.WithTypes
+	}
+	return false
+}
+
+func (x *BatchGetRequest) GetWithPieces() bool {
+	if x != nil {
+		return x.WithPieces
 	}
 	return false
 }
@@ -5438,6 +5447,177 @@ func (x *LoadResponse) GetVersion() uint64 {
 	return 0
 }
 
+type BatchLoadRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 1,024 loads of at most 8 MiB together. They are applied in any order.
+	Loads         []*LoadRequest `protobuf:"bytes,1,rep,name=loads,proto3" json:"loads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchLoadRequest) Reset() {
+	*x = BatchLoadRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchLoadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchLoadRequest) ProtoMessage() {}
+
+func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchLoadRequest.ProtoReflect.Descriptor instead.
+func (*BatchLoadRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *BatchLoadRequest) GetLoads() []*LoadRequest {
+	if x != nil {
+		return x.Loads
+	}
+	return nil
+}
+
+type BatchLoadResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*BatchLoadAnswer     `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchLoadResponse) Reset() {
+	*x = BatchLoadResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchLoadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchLoadResponse) ProtoMessage() {}
+
+func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchLoadResponse.ProtoReflect.Descriptor instead.
+func (*BatchLoadResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *BatchLoadResponse) GetAnswers() []*BatchLoadAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+type BatchLoadAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Is:
+	//
+	//	*BatchLoadAnswer_Load
+	//	*BatchLoadAnswer_Error
+	Is            isBatchLoadAnswer_Is `protobuf_oneof:"is"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchLoadAnswer) Reset() {
+	*x = BatchLoadAnswer{}
+	mi := &file_kvpb_kv_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchLoadAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchLoadAnswer) ProtoMessage() {}
+
+func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchLoadAnswer.ProtoReflect.Descriptor instead.
+func (*BatchLoadAnswer) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *BatchLoadAnswer) GetIs() isBatchLoadAnswer_Is {
+	if x != nil {
+		return x.Is
+	}
+	return nil
+}
+
+func (x *BatchLoadAnswer) GetLoad() *LoadResponse {
+	if x != nil {
+		if x, ok := x.Is.(*BatchLoadAnswer_Load); ok {
+			return x.Load
+		}
+	}
+	return nil
+}
+
+func (x *BatchLoadAnswer) GetError() *ErrorDetail {
+	if x != nil {
+		if x, ok := x.Is.(*BatchLoadAnswer_Error); ok {
+			return x.Error
+		}
+	}
+	return nil
+}
+
+type isBatchLoadAnswer_Is interface {
+	isBatchLoadAnswer_Is()
+}
+
+type BatchLoadAnswer_Load struct {
+	Load *LoadResponse `protobuf:"bytes,1,opt,name=load,proto3,oneof"`
+}
+
+type BatchLoadAnswer_Error struct {
+	Error *ErrorDetail `protobuf:"bytes,2,opt,name=error,proto3,oneof"`
+}
+
+func (*BatchLoadAnswer_Load) isBatchLoadAnswer_Is() {}
+
+func (*BatchLoadAnswer_Error) isBatchLoadAnswer_Is() {}
+
 // FetchNodesRequest is a linearizable read of nodes of a collection, for a router that runs an op.
 type FetchNodesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5454,7 +5634,7 @@ type FetchNodesRequest struct {
 
 func (x *FetchNodesRequest) Reset() {
 	*x = FetchNodesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5466,7 +5646,7 @@ func (x *FetchNodesRequest) String() string {
 func (*FetchNodesRequest) ProtoMessage() {}
 
 func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5479,7 +5659,7 @@ func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesRequest.ProtoReflect.Descriptor instead.
 func (*FetchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FetchNodesRequest) GetKey() []byte {
@@ -5522,7 +5702,7 @@ type FetchNodesResponse struct {
 
 func (x *FetchNodesResponse) Reset() {
 	*x = FetchNodesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5534,7 +5714,7 @@ func (x *FetchNodesResponse) String() string {
 func (*FetchNodesResponse) ProtoMessage() {}
 
 func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5547,7 +5727,7 @@ func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesResponse.ProtoReflect.Descriptor instead.
 func (*FetchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FetchNodesResponse) GetHead() *GetResponse {
@@ -5575,7 +5755,7 @@ type CollectionNode struct {
 
 func (x *CollectionNode) Reset() {
 	*x = CollectionNode{}
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5767,7 @@ func (x *CollectionNode) String() string {
 func (*CollectionNode) ProtoMessage() {}
 
 func (x *CollectionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5780,7 @@ func (x *CollectionNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionNode.ProtoReflect.Descriptor instead.
 func (*CollectionNode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CollectionNode) GetNumber() uint64 {
@@ -5636,7 +5816,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5648,7 +5828,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5661,7 +5841,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WaitRequest) GetKey() []byte {
@@ -5711,7 +5891,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5903,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5916,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *WaitResponse) GetChanged() bool {
@@ -5769,14 +5949,18 @@ type ScanRequest struct {
 	Stale     *Stale `protobuf:"bytes,8,opt,name=stale,proto3" json:"stale,omitempty"`
 	// List collections too, each with its type and without a value. Without this or keys_only, a scan
 	// fails at the first collection with INVALID_ARGUMENT and wrong_type.
-	WithTypes     bool `protobuf:"varint,9,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	WithTypes bool `protobuf:"varint,9,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	// With with_types: the value of a small collection is an encoded Piece with all its elements. Read
+	// a collection without a value with Dump: it is larger than about 4 KiB or is being loaded, or the
+	// router or the store is of release 0.3.
+	WithPieces    bool `protobuf:"varint,10,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5788,7 +5972,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5801,7 +5985,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -5867,6 +6051,13 @@ func (x *ScanRequest) GetWithTypes() bool {
 	return false
 }
 
+func (x *ScanRequest) GetWithPieces() bool {
+	if x != nil {
+		return x.WithPieces
+	}
+	return false
+}
+
 type ScanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -5878,7 +6069,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5890,7 +6081,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5903,7 +6094,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -5940,7 +6131,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6143,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6156,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -6015,7 +6206,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6218,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6231,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -6069,6 +6260,8 @@ type ScanPageRequest struct {
 	KeysOnly  bool   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	Stale     *Stale `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
 	WithTypes bool   `protobuf:"varint,8,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	// With with_types: the value of a collection is its head. An older store ignores this.
+	WithHeads bool `protobuf:"varint,9,opt,name=with_heads,json=withHeads,proto3" json:"with_heads,omitempty"`
 	// This is a shard's first page of a scan over all shards. Each further shard would add such a
 	// page, so the placement driver splits no shard while they are frequent.
 	FirstOfAll bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
@@ -6080,7 +6273,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6092,7 +6285,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6105,7 +6298,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -6164,6 +6357,13 @@ func (x *ScanPageRequest) GetWithTypes() bool {
 	return false
 }
 
+func (x *ScanPageRequest) GetWithHeads() bool {
+	if x != nil {
+		return x.WithHeads
+	}
+	return false
+}
+
 func (x *ScanPageRequest) GetFirstOfAll() bool {
 	if x != nil {
 		return x.FirstOfAll
@@ -6190,7 +6390,7 @@ type Targets struct {
 
 func (x *Targets) Reset() {
 	*x = Targets{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6402,7 @@ func (x *Targets) String() string {
 func (*Targets) ProtoMessage() {}
 
 func (x *Targets) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6415,7 @@ func (x *Targets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Targets.ProtoReflect.Descriptor instead.
 func (*Targets) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Targets) GetShards() []uint64 {
@@ -6257,7 +6457,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6269,7 +6469,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6282,7 +6482,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -6333,7 +6533,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6545,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6558,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -6393,7 +6593,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6405,7 +6605,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6418,7 +6618,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -6456,7 +6656,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +6668,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +6681,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -6553,7 +6753,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6565,7 +6765,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6578,7 +6778,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -6625,7 +6825,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6837,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6850,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -6677,7 +6877,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6689,7 +6889,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6702,7 +6902,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -6742,7 +6942,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6754,7 +6954,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6767,7 +6967,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -6789,7 +6989,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6801,7 +7001,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6814,7 +7014,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -6864,7 +7064,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +7076,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +7089,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -6974,7 +7174,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6986,7 +7186,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6999,7 +7199,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -7035,7 +7235,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7047,7 +7247,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7060,7 +7260,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -7111,7 +7311,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7323,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7336,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -7168,7 +7368,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7180,7 +7380,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7193,7 +7393,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 type CreateCutResponse struct {
@@ -7210,7 +7410,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7422,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7435,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -7271,7 +7471,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7283,7 +7483,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7296,7 +7496,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -7322,7 +7522,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7334,7 +7534,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7347,7 +7547,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -7365,7 +7565,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7377,7 +7577,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7390,7 +7590,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 // CutToken is the content of a cut's token, which is opaque to clients.
@@ -7406,7 +7606,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7418,7 +7618,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7431,7 +7631,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -7469,7 +7669,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7481,7 +7681,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7494,7 +7694,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -7536,7 +7736,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7548,7 +7748,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7561,7 +7761,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -7592,7 +7792,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7604,7 +7804,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7617,7 +7817,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -7654,7 +7854,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7666,7 +7866,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7679,7 +7879,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -7717,7 +7917,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7729,7 +7929,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7742,7 +7942,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -7785,7 +7985,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7797,7 +7997,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7810,7 +8010,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -7852,7 +8052,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7864,7 +8064,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7877,7 +8077,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -7943,7 +8143,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7955,7 +8155,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7968,7 +8168,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Request) GetId() uint64 {
@@ -8467,7 +8667,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8479,7 +8679,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8492,7 +8692,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Response) GetId() uint64 {
@@ -8949,7 +9149,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8961,7 +9161,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8974,7 +9174,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -8993,7 +9193,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9005,7 +9205,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9018,7 +9218,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -9042,7 +9242,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9054,7 +9254,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9067,7 +9267,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -9129,7 +9329,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +9341,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +9354,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -9268,7 +9468,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9280,7 +9480,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9293,7 +9493,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -9446,7 +9646,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x121\n" +
-	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"\xb0\x01\n" +
+	"\bprevious\x18\x05 \x01(\v2\x15.miruvor.kv.v1.RecordR\bprevious\"\xd1\x01\n" +
 	"\x0fBatchGetRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x12*\n" +
 	"\x05stale\x18\x02 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1f\n" +
@@ -9455,7 +9655,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"one_moment\x18\x04 \x01(\bR\toneMoment\x12\x1d\n" +
 	"\n" +
-	"with_types\x18\x05 \x01(\bR\twithTypes\"j\n" +
+	"with_types\x18\x05 \x01(\bR\twithTypes\x12\x1f\n" +
+	"\vwith_pieces\x18\x06 \x01(\bR\n" +
+	"withPieces\"j\n" +
 	"\x10BatchGetResponse\x127\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1d.miruvor.kv.v1.BatchGetAnswerR\aanswers\x12\x1d\n" +
 	"\n" +
@@ -9685,7 +9887,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tcondition\x18\x04 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\"B\n" +
 	"\fLoadResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"j\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"D\n" +
+	"\x10BatchLoadRequest\x120\n" +
+	"\x05loads\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.LoadRequestR\x05loads\"M\n" +
+	"\x11BatchLoadResponse\x128\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1e.miruvor.kv.v1.BatchLoadAnswerR\aanswers\"~\n" +
+	"\x0fBatchLoadAnswer\x121\n" +
+	"\x04load\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.LoadResponseH\x00R\x04load\x122\n" +
+	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05errorB\x04\n" +
+	"\x02is\"j\n" +
 	"\x11FetchNodesRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x0e\n" +
@@ -9705,7 +9915,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"B\n" +
 	"\fWaitResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\x84\x02\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xa5\x02\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -9717,7 +9927,10 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"page_token\x18\a \x01(\fR\tpageToken\x12*\n" +
 	"\x05stale\x18\b \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1d\n" +
 	"\n" +
-	"with_types\x18\t \x01(\bR\twithTypes\"g\n" +
+	"with_types\x18\t \x01(\bR\twithTypes\x12\x1f\n" +
+	"\vwith_pieces\x18\n" +
+	" \x01(\bR\n" +
+	"withPieces\"g\n" +
 	"\fScanResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa5\x01\n" +
@@ -9730,7 +9943,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xc0\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xdf\x02\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -9740,7 +9953,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12*\n" +
 	"\x05stale\x18\a \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1d\n" +
 	"\n" +
-	"with_types\x18\b \x01(\bR\twithTypes\x12 \n" +
+	"with_types\x18\b \x01(\bR\twithTypes\x12\x1d\n" +
+	"\n" +
+	"with_heads\x18\t \x01(\bR\twithHeads\x12 \n" +
 	"\ffirst_of_all\x18P \x01(\bR\n" +
 	"firstOfAll\x12.\n" +
 	"\x06others\x18Q \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\"_\n" +
@@ -10059,7 +10274,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\x8d\f\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xdd\f\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -10082,7 +10297,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"ReleaseCut\x12 .miruvor.kv.v1.ReleaseCutRequest\x1a!.miruvor.kv.v1.ReleaseCutResponse\x12?\n" +
 	"\x04Dump\x12\x1a.miruvor.kv.v1.DumpRequest\x1a\x1b.miruvor.kv.v1.DumpResponse\x12?\n" +
-	"\x04Load\x12\x1a.miruvor.kv.v1.LoadRequest\x1a\x1b.miruvor.kv.v1.LoadResponse\x12?\n" +
+	"\x04Load\x12\x1a.miruvor.kv.v1.LoadRequest\x1a\x1b.miruvor.kv.v1.LoadResponse\x12N\n" +
+	"\tBatchLoad\x12\x1f.miruvor.kv.v1.BatchLoadRequest\x1a .miruvor.kv.v1.BatchLoadResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -10100,7 +10316,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -10172,53 +10388,56 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*DumpResponse)(nil),           // 67: miruvor.kv.v1.DumpResponse
 	(*LoadRequest)(nil),            // 68: miruvor.kv.v1.LoadRequest
 	(*LoadResponse)(nil),           // 69: miruvor.kv.v1.LoadResponse
-	(*FetchNodesRequest)(nil),      // 70: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),     // 71: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),         // 72: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),            // 73: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),           // 74: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),            // 75: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 76: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 77: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 78: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 79: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                // 80: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),       // 81: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 82: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 83: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 84: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 85: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 86: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 87: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 88: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 89: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 90: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 91: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 92: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 93: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 94: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 95: miruvor.kv.v1.CreateCutResponse
-	(*ScanCutRequest)(nil),         // 96: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 97: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 98: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 99: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 100: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 101: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 102: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 103: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 104: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 105: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 106: miruvor.kv.v1.Target
-	(*Request)(nil),                // 107: miruvor.kv.v1.Request
-	(*Response)(nil),               // 108: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 109: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 110: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 111: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 112: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 113: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 114: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 115: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 116: miruvor.meta.v1.Peer
+	(*BatchLoadRequest)(nil),       // 70: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),      // 71: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),        // 72: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),      // 73: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),     // 74: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),         // 75: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),            // 76: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),           // 77: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),            // 78: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 79: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 80: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 81: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 82: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                // 83: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),       // 84: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 85: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 86: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 87: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 88: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 89: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 90: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 91: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 92: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 93: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 94: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 95: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 96: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 97: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 98: miruvor.kv.v1.CreateCutResponse
+	(*ScanCutRequest)(nil),         // 99: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 100: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 101: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 102: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 103: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 104: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 105: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 106: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 107: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 108: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 109: miruvor.kv.v1.Target
+	(*Request)(nil),                // 110: miruvor.kv.v1.Request
+	(*Response)(nil),               // 111: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 112: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 113: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 114: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 115: miruvor.kv.v1.ErrorDetail
+	(*Successor)(nil),              // 116: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 117: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 118: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 119: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -10244,7 +10463,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	9,   // 20: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	29,  // 21: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	12,  // 22: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	112, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	115, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	7,   // 24: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	8,   // 25: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	10,  // 26: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -10256,7 +10475,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	23,  // 32: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	25,  // 33: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	30,  // 34: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	112, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	115, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 36: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	16,  // 37: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -10273,7 +10492,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	36,  // 49: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	37,  // 50: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	37,  // 51: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	112, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	115, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	12,  // 53: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	33,  // 54: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	39,  // 55: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -10292,7 +10511,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	49,  // 68: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	49,  // 69: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	43,  // 70: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	105, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	108, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	53,  // 72: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	58,  // 73: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	46,  // 74: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -10309,150 +10528,156 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	64,  // 85: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
 	8,   // 86: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	7,   // 87: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 88: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	72,  // 89: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	9,   // 90: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	10,  // 91: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	105, // 92: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	9,   // 93: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	80,  // 94: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	10,  // 95: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	90,  // 96: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	87,  // 97: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	84,  // 98: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	89,  // 99: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	85,  // 100: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	112, // 101: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 102: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 103: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 104: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	91,  // 105: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	114, // 106: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	91,  // 107: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	75,  // 108: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	100, // 109: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	114, // 110: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	4,   // 111: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	79,  // 112: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	11,  // 113: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	115, // 114: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	106, // 115: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	11,  // 116: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	13,  // 117: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 118: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 119: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	79,  // 120: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	19,  // 121: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 122: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 123: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 124: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	34,  // 125: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	82,  // 126: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	30,  // 127: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	38,  // 128: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	92,  // 129: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	41,  // 130: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	47,  // 131: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	50,  // 132: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	54,  // 133: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	51,  // 134: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	56,  // 135: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	59,  // 136: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	61,  // 137: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	70,  // 138: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	73,  // 139: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	101, // 140: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	103, // 141: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	104, // 142: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	105, // 143: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	112, // 144: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 145: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	14,  // 146: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 147: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 148: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	81,  // 149: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	20,  // 150: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 151: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 152: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 153: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	35,  // 154: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	83,  // 155: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	31,  // 156: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	40,  // 157: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	93,  // 158: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	42,  // 159: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	48,  // 160: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	52,  // 161: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	55,  // 162: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	52,  // 163: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 164: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	60,  // 165: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	62,  // 166: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	71,  // 167: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	74,  // 168: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	102, // 169: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	81,  // 170: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	12,  // 171: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	107, // 172: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	108, // 173: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	5,   // 174: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	6,   // 175: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	111, // 176: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	115, // 177: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	113, // 178: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	58,  // 179: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	114, // 180: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	115, // 181: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	116, // 182: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	11,  // 183: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	13,  // 184: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	15,  // 185: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	17,  // 186: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	19,  // 187: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 188: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	23,  // 189: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	25,  // 190: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	27,  // 191: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	34,  // 192: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	38,  // 193: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	75,  // 194: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	77,  // 195: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	84,  // 196: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	86,  // 197: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	94,  // 198: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	96,  // 199: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	97,  // 200: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	66,  // 201: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	68,  // 202: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	109, // 203: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	109, // 204: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	12,  // 205: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	14,  // 206: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	16,  // 207: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	18,  // 208: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	20,  // 209: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 210: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	24,  // 211: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	26,  // 212: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	28,  // 213: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	35,  // 214: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	40,  // 215: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	76,  // 216: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	78,  // 217: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	85,  // 218: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	88,  // 219: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	95,  // 220: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	76,  // 221: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	98,  // 222: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	67,  // 223: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	69,  // 224: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	110, // 225: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	110, // 226: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	205, // [205:227] is the sub-list for method output_type
-	183, // [183:205] is the sub-list for method input_type
-	183, // [183:183] is the sub-list for extension type_name
-	183, // [183:183] is the sub-list for extension extendee
-	0,   // [0:183] is the sub-list for field type_name
+	68,  // 88: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	72,  // 89: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	69,  // 90: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	115, // 91: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 92: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	75,  // 93: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	9,   // 94: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	10,  // 95: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	108, // 96: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	9,   // 97: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	83,  // 98: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	10,  // 99: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	93,  // 100: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	90,  // 101: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	87,  // 102: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	92,  // 103: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	88,  // 104: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	115, // 105: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 106: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 107: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 108: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	94,  // 109: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	117, // 110: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	94,  // 111: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	78,  // 112: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	103, // 113: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	117, // 114: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	4,   // 115: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	82,  // 116: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	11,  // 117: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	118, // 118: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	109, // 119: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	11,  // 120: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	13,  // 121: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 122: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 123: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	82,  // 124: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	19,  // 125: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 126: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 127: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 128: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	34,  // 129: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	85,  // 130: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	30,  // 131: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	38,  // 132: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	95,  // 133: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	41,  // 134: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	47,  // 135: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	50,  // 136: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	54,  // 137: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	51,  // 138: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	56,  // 139: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	59,  // 140: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	61,  // 141: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	73,  // 142: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	76,  // 143: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	104, // 144: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	106, // 145: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	107, // 146: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	108, // 147: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	115, // 148: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 149: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	14,  // 150: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 151: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 152: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	84,  // 153: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	20,  // 154: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 155: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 156: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 157: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	35,  // 158: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	86,  // 159: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	31,  // 160: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	40,  // 161: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	96,  // 162: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	42,  // 163: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	48,  // 164: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	52,  // 165: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	55,  // 166: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	52,  // 167: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 168: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	60,  // 169: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	62,  // 170: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	74,  // 171: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	77,  // 172: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	105, // 173: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	84,  // 174: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	12,  // 175: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	110, // 176: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	111, // 177: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	5,   // 178: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	6,   // 179: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	114, // 180: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	118, // 181: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	116, // 182: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	58,  // 183: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	117, // 184: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	118, // 185: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	119, // 186: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	11,  // 187: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	13,  // 188: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	15,  // 189: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	17,  // 190: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	19,  // 191: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 192: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	23,  // 193: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	25,  // 194: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	27,  // 195: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	34,  // 196: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	38,  // 197: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	78,  // 198: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	80,  // 199: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	87,  // 200: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	89,  // 201: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	97,  // 202: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	99,  // 203: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	100, // 204: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	66,  // 205: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	68,  // 206: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	70,  // 207: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	112, // 208: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	112, // 209: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	12,  // 210: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	14,  // 211: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	16,  // 212: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	18,  // 213: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	20,  // 214: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 215: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	24,  // 216: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	26,  // 217: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	28,  // 218: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	35,  // 219: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	40,  // 220: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	79,  // 221: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	81,  // 222: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	88,  // 223: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	91,  // 224: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	98,  // 225: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	79,  // 226: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	101, // 227: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	67,  // 228: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	69,  // 229: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	71,  // 230: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	113, // 231: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	113, // 232: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	210, // [210:233] is the sub-list for method output_type
+	187, // [187:210] is the sub-list for method input_type
+	187, // [187:187] is the sub-list for extension type_name
+	187, // [187:187] is the sub-list for extension extendee
+	0,   // [0:187] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -10506,7 +10731,11 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[100].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[65].OneofWrappers = []any{
+		(*BatchLoadAnswer_Load)(nil),
+		(*BatchLoadAnswer_Error)(nil),
+	}
+	file_kvpb_kv_proto_msgTypes[103].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -10535,7 +10764,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[101].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[104].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -10571,7 +10800,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   107,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

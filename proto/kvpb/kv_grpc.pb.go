@@ -41,6 +41,7 @@ const (
 	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
 	KV_Dump_FullMethodName           = "/miruvor.kv.v1.KV/Dump"
 	KV_Load_FullMethodName           = "/miruvor.kv.v1.KV/Load"
+	KV_BatchLoad_FullMethodName      = "/miruvor.kv.v1.KV/BatchLoad"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -91,6 +92,8 @@ type KVClient interface {
 	Dump(ctx context.Context, in *DumpRequest, opts ...grpc.CallOption) (*DumpResponse, error)
 	// Stores one piece of a collection. Needs feature level 7.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
+	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
+	BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -343,6 +346,16 @@ func (c *kVClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallO
 	return out, nil
 }
 
+func (c *kVClient) BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchLoadResponse)
+	err := c.cc.Invoke(ctx, KV_BatchLoad_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
@@ -403,6 +416,8 @@ type KVServer interface {
 	Dump(context.Context, *DumpRequest) (*DumpResponse, error)
 	// Stores one piece of a collection. Needs feature level 7.
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
+	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
+	BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves all calls except
 	// those internal to routers and stores.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -475,6 +490,9 @@ func (UnimplementedKVServer) Dump(context.Context, *DumpRequest) (*DumpResponse,
 }
 func (UnimplementedKVServer) Load(context.Context, *LoadRequest) (*LoadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
+}
+func (UnimplementedKVServer) BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BatchLoad not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -821,6 +839,24 @@ func _KV_Load_Handler(srv interface{}, ctx context.Context, dec func(interface{}
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_BatchLoad_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BatchLoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).BatchLoad(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_BatchLoad_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).BatchLoad(ctx, req.(*BatchLoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -894,6 +930,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Load",
 			Handler:    _KV_Load_Handler,
+		},
+		{
+			MethodName: "BatchLoad",
+			Handler:    _KV_BatchLoad_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

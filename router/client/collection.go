@@ -110,6 +110,50 @@ func pieceOf(got *kvpb.DumpResponse) Piece {
 	return p
 }
 
+// withPiece decodes the value of a collection. A record whose piece is malformed is left to Dump.
+func withPiece(r Record) Record {
+	if r.Type == TypeString || len(r.Value) == 0 {
+		return r
+	}
+	var m kvpb.Piece
+	if m.UnmarshalVT(r.Value) == nil {
+		p := pieceOf(&kvpb.DumpResponse{Piece: &m, Version: r.Version})
+		p.Expiry = r.Expiry
+		r.Piece = &p
+	}
+	r.Value = nil
+	return r
+}
+
+// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. A string has no
+// value there. A small collection has its [Record.Piece], as in a scan with [Range.WithPieces].
+func (c *Client) BatchDump(ctx context.Context, keys [][]byte) ([]Answer, error) {
+	var got *kvpb.BatchGetResponse
+	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: keys, OmitValues: true, WithPieces: true})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(got.Answers) != len(keys) {
+		return nil, miscounted(len(got.Answers), len(keys))
+	}
+	answers := make([]Answer, len(keys))
+	for i, a := range got.Answers {
+		if d := a.GetError(); d != nil {
+			answers[i].Err = fromDetail(d)
+			continue
+		}
+		answers[i] = Answer{Record: withPiece(foundRecord(keys[i], a.GetValue())), Found: a.GetValue().GetFound()}
+	}
+	return answers, nil
+}
+
+func miscounted(answers, keys int) *Error {
+	return failure(nil, kvpb.Reason_REASON_FAULT, "the router has sent %d answers for %d keys", answers, keys)
+}
+
 // Load stores one piece of a collection. The piece at offset 0 replaces the key, whatever it holds,
 // and every other must continue it. Until the last piece, the key refuses commands on its elements.
 //
@@ -118,21 +162,69 @@ func pieceOf(got *kvpb.DumpResponse) Piece {
 //
 // After [ErrUnknown], load the key again from its first piece.
 func (c *Client) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
-	o := gather(options)
+	request := c.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	var got *kvpb.LoadResponse
+	err := c.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.Load(ctx, request)
+		return err
+	})
+	return Write{Applied: got.GetApplied(), Version: got.GetVersion()}, err
+}
+
+// LoadOp has the arguments of one [Client.Load] in a batch.
+type LoadOp struct {
+	Key     []byte
+	Piece   Piece
+	Options []WriteOption
+}
+
+// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each. It is
+// not atomic, applies the loads in any order, and does not repeat one that has failed. A router of
+// release 0.3 refuses it as UNIMPLEMENTED.
+func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
+	request := &kvpb.BatchLoadRequest{Loads: make([]*kvpb.LoadRequest, len(loads))}
+	for i, load := range loads {
+		request.Loads[i] = c.loadRequest(load)
+	}
+	var got *kvpb.BatchLoadResponse
+	err := c.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.BatchLoad(ctx, request)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(got.Answers) != len(loads) {
+		return nil, miscounted(len(got.Answers), len(loads))
+	}
+	outcomes := make([]Outcome, len(loads))
+	for i, a := range got.Answers {
+		outcomes[i].Write = Write{Applied: a.GetLoad().GetApplied(), Version: a.GetLoad().GetVersion()}
+		if d := a.GetError(); d != nil {
+			outcomes[i].Err = fromDetail(d)
+		}
+	}
+	return outcomes, nil
+}
+
+func (c *Client) loadRequest(load LoadOp) *kvpb.LoadRequest {
+	o, p := gather(load.Options), load.Piece
 	c.warn(o.warning)
 	piece := &kvpb.Piece{Type: kvpb.ValueType(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]*kvpb.Element, len(p.Elements))}
 	for i, words := range p.Elements {
 		piece.Elements[i] = &kvpb.Element{Words: words}
 	}
-	request := &kvpb.LoadRequest{Key: bytes.Clone(key), Piece: piece, Expiry: o.expiry, Condition: o.condition}
-	var got *kvpb.LoadResponse
+	return &kvpb.LoadRequest{Key: bytes.Clone(load.Key), Piece: piece, Expiry: o.expiry, Condition: o.condition}
+}
+
+// callLoad repeats a call only if it had no effect, because loads have no session.
+func (c *Client) callLoad(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
 	hadNoEffect := func(e *Error) bool { return e.Kind == kvpb.Kind_KIND_REFUSED && resumable(e) }
-	err := c.callUnary(ctx, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) (err error) {
-		got, err = router.Load(ctx, request)
+	return c.callUnary(ctx, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) error {
+		err := call(ctx, router)
 		if err != nil && ctx.Err() != nil && kvpb.DetailOf(err) == nil {
 			return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE_PASSED, "the router had not answered in time: %v", context.Cause(ctx))
 		}
 		return err
 	})
-	return Write{Applied: got.GetApplied(), Version: got.GetVersion()}, err
 }

@@ -25,6 +25,8 @@ type Record struct {
 	ValueOmitted bool
 	// Type is what the key holds. A collection has no Value.
 	Type Type
+	// Piece has all elements of a small collection. Only [Range.WithPieces] and [Client.BatchDump] set it.
+	Piece *Piece
 }
 
 // Write is the outcome of a write.

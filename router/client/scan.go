@@ -26,6 +26,9 @@ type Range struct {
 	// WithTypes yields collections too, each with its Type and no value. Without it or KeysOnly, the
 	// scan ends at the first collection with [ErrWrongType].
 	WithTypes bool
+	// WithPieces is WithTypes, and gives small collections their [Record.Piece]. Read one without it with
+	// [Client.Dump]: it is larger than about 4 KiB or is being loaded, or the cluster is of release 0.3.
+	WithPieces bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
 	StaleBy time.Duration
 	// Cut, if set, is the token of a [Cut]. The scan then yields the keys as they were at that moment,
@@ -41,7 +44,8 @@ type Range struct {
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
-			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly, WithTypes: r.WithTypes,
+			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
+			WithTypes: r.WithTypes || r.WithPieces, WithPieces: r.WithPieces,
 		}}
 		if r.StaleBy > 0 {
 			s.request.Stale = staleBy(r.StaleBy)
@@ -91,7 +95,7 @@ func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 		}
 		for _, r := range message.Records {
 			done := s.skipPast(r.Key)
-			if !yield(recordOf(r), nil) || done {
+			if !yield(withPiece(recordOf(r)), nil) || done {
 				return nil
 			}
 		}

@@ -25,7 +25,7 @@ func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request
 	}
 	var records []*kvpb.Record
 	for _, s := range shards {
-		records = append(records, s.data.Scan(&kvpb.ScanRequest{Start: ask.Start, End: ask.End, KeysOnly: ask.KeysOnly})...)
+		records = append(records, s.data.Range(ask)...)
 	}
 	slices.SortFunc(records, func(a, b *kvpb.Record) int { return bytes.Compare(a.Key, b.Key) })
 	if ask.Reverse {

@@ -1,6 +1,9 @@
 package collection
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // The ops that work on a collection of any type.
 const (
@@ -42,6 +45,24 @@ func dumpPiece(c *call, op *Op) error {
 	c.reply.Bulk(AppendPiece(nil, &p))
 	return nil
 }
+
+// PieceInHead returns all elements of a collection that has no nodes (C2). It reports false for any
+// other, and for a head that Dump would refuse.
+func PieceInHead(t Type, body []byte) (Piece, bool) {
+	op := DumpOp(0)
+	result, err := Run(&op, Stored{Exists: true, Type: t, Body: body, Nodes: noNodes{}})
+	if err != nil || result.Refused != 0 {
+		return Piece{}, false
+	}
+	p, err := ParsePiece(result.Reply.Decode().Bytes)
+	return p, err == nil && p.Last
+}
+
+type noNodes struct{}
+
+var errNoNodes = errors.New("only the head is at hand")
+
+func (noNodes) Node(uint64) ([]byte, error) { return nil, errNoNodes }
 
 // beginsLoad reports whether the op ignores what its key holds.
 func beginsLoad(op *Op) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -93,7 +94,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.Response {
 	page := &kvpb.ScanPageResponse{}
 	size := 0
-	for record := range s.records(r.Start, r.End, r.Reverse, r.KeysOnly) {
+	for record := range s.records(r) {
 		if r.Limit > 0 && len(page.Records) == int(r.Limit) || r.MaxBytes > 0 && size >= int(r.MaxBytes) {
 			page.More = true
 			break
@@ -114,7 +115,7 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var found []*kvpb.Record
-	for record := range s.records(r.Start, r.End, r.Reverse, r.KeysOnly) {
+	for record := range s.records(&kvpb.ScanPageRequest{Start: r.Start, End: r.End, Reverse: r.Reverse, KeysOnly: r.KeysOnly}) {
 		if r.Limit > 0 && uint64(len(found)) == r.Limit {
 			break
 		}
@@ -125,14 +126,21 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	return found
 }
 
-// records yields the records in [start, end) that have not expired. The lock is held.
-func (s *Store) records(start, end []byte, reverse, keysOnly bool) iter.Seq[*kvpb.Record] {
+// Range returns all records in the range of a page, whatever its limits.
+func (s *Store) Range(r *kvpb.ScanPageRequest) []*kvpb.Record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(s.records(r))
+}
+
+// records yields the records in the range of a page that have not expired. The lock is held.
+func (s *Store) records(r *kvpb.ScanPageRequest) iter.Seq[*kvpb.Record] {
 	return func(yield func(*kvpb.Record) bool) {
-		it, err := s.shard.view.Iterate(keys.DataBounds(start, end))
+		it, err := s.shard.view.Iterate(keys.DataBounds(r.Start, r.End))
 		invariant.NoError(err, "open an iterator")
 		defer it.Close()
 		first, next := it.First, it.Next
-		if reverse {
+		if r.Reverse {
 			first, next = it.Last, it.Prev
 		}
 		now := max(s.nowMs(), s.shard.machine.State().Time) // a shard's time never goes back
@@ -144,7 +152,7 @@ func (s *Store) records(start, end []byte, reverse, keysOnly bool) iter.Seq[*kvp
 			}
 			record := &kvpb.Record{Key: bytes.Clone(keys.UserKey(it.Key())), Version: stored.Version, ExpiryMs: stored.Expiry}
 			record.Type = kvpb.ValueType(stored.Type)
-			if !keysOnly && !stored.IsHead() {
+			if !r.KeysOnly && (!stored.IsHead() || r.WithHeads) {
 				record.Value = bytes.Clone(stored.Value)
 			}
 			if !yield(record) {

@@ -133,6 +133,9 @@ func (c *connections) grpcCalls() (calls []guardedCall) {
 	add("Dump", "r", func(k []byte) error { return onAString(errorOf(kv.Dump(ctx, &kvpb.DumpRequest{Key: k}))) })
 	piece := &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_STREAM, Last: true}
 	add("Load", "w", func(k []byte) error { return errorOf(kv.Load(ctx, &kvpb.LoadRequest{Key: k, Piece: piece})) })
+	add("BatchLoad", "w", func(k []byte) error {
+		return errorOf(kv.BatchLoad(ctx, &kvpb.BatchLoadRequest{Loads: []*kvpb.LoadRequest{{Key: k, Piece: piece}}}))
+	})
 	add("Scan", "r", func(k []byte) error { return firstMessage(kv.Scan(ctx, &kvpb.ScanRequest{Prefix: k})) })
 	add("Watch", "r", func(k []byte) error {
 		ctx, cancel := context.WithCancel(ctx)

@@ -17,24 +17,31 @@ const (
 	windowCollections = 16
 	windowRecords     = 1024
 	windowBytes       = 4 << 20
+	// elementBytes is about the memory of a decoded element of a small collection.
+	elementBytes = 128
 )
 
-// window is a run of scanned records whose collections are read at the same time. Most collections
-// are small, and one round trip after the other would decide how long a backup takes.
+// window is a run of scanned records. The collections that the scan has not brought along are read at
+// the same time, or one round trip after the other would decide how long a backup takes.
 type window struct {
 	records            []client.Record
 	collections, bytes int
 }
 
-// add reports whether the window should be written now. Strings wait only behind a collection.
+// add reports whether the window should be written now. Records wait only behind one that needs a dump.
 func (w *window) add(record client.Record) (due bool) {
 	w.records = append(w.records, record)
 	w.bytes += len(record.Key) + len(record.Value)
-	if record.Type != client.TypeString {
+	if record.Piece != nil {
+		w.bytes += elementBytes * len(record.Piece.Elements)
+	}
+	if needsDump(record) {
 		w.collections++
 	}
 	return w.collections == 0 || w.collections == windowCollections || len(w.records) == windowRecords || w.bytes >= windowBytes
 }
+
+func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
 
 // writeWindow empties the window into the backup, and moves the range behind each key that is whole.
 func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
@@ -43,7 +50,8 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 	small := make([]*client.Piece, len(records))
 	var reading sync.WaitGroup
 	for i, record := range records {
-		if record.Type != client.TypeString {
+		small[i] = record.Piece
+		if needsDump(record) {
 			reading.Go(func() { small[i] = onlyPiece(ctx, from, record.Key, r.Cut) })
 		}
 	}

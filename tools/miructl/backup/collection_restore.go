@@ -1,43 +1,48 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// loadsInflight bounds the collections of one batch that are written at a time.
-const loadsInflight = 16
-
 // writeBatch writes strings and collections of one piece.
 func (r *restoration) writeBatch(ctx context.Context, batch []*kvpb.Record) error {
-	var strings []*kvpb.Record
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(loadsInflight)
+	var strings, collections []*kvpb.Record
 	for _, record := range batch {
-		switch {
-		case !isPiece(record):
+		if isPiece(record) {
+			collections = append(collections, record)
+		} else {
 			strings = append(strings, record)
-		case ctx.Err() == nil:
-			group.Go(func() error {
-				load := r.newLoad(record)
-				defer r.countUnfinished(load)
-				return r.addPiece(ctx, load, record)
-			})
 		}
 	}
-	group.Go(func() error {
-		if len(strings) == 0 {
-			return ctx.Err()
+	if len(strings) > 0 {
+		if err := r.write(ctx, strings); err != nil {
+			return err
 		}
-		return r.write(ctx, strings)
-	})
-	return group.Wait()
+	}
+	return r.writeSmall(ctx, collections)
+}
+
+func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) error {
+	loads := make([]bulk.WholeLoad, len(records))
+	for i, record := range records {
+		loads[i] = bulk.WholeLoad{CollectionLoad: r.newLoad(record), Piece: pieceOf(record)}
+	}
+	err := bulk.LoadAll(ctx, loads)
+	for i, load := range loads {
+		if load.Outcome == bulk.Unfinished {
+			r.countUnfinished(load.CollectionLoad)
+			continue
+		}
+		r.progress(records[i])
+		err = cmp.Or(err, r.countOutcome(load.CollectionLoad))
+	}
+	return err
 }
 
 // writeLarge writes a piece of a collection that has several. The reader of the backup calls it, so
@@ -77,14 +82,20 @@ func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, r
 		return err
 	}
 	r.progress(record)
+	if counted {
+		return nil
+	}
+	return r.countOutcome(load)
+}
+
+func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	switch {
-	case counted:
 	case load.Outcome == bulk.Written:
 		r.written.Add(1)
 	case load.Outcome == bulk.Expired:
 		r.expired.Add(1)
 	case load.Outcome == bulk.Kept && r.options.Existing == Fail:
-		return fmt.Errorf("%w, %q, written by another client during the restore", ErrConflict, record.Key)
+		return fmt.Errorf("%w, %q, written by another client during the restore", ErrConflict, load.Key)
 	case load.Outcome == bulk.Kept:
 		r.existing.Add(1)
 	}
@@ -97,15 +108,26 @@ func (r *restoration) countUnfinished(load *bulk.CollectionLoad) {
 	}
 }
 
-// holds reports whether a key that was found counts as existing. A half-loaded collection does not,
-// if the backup has a collection to replace it with.
-func (r *restoration) holds(ctx context.Context, a client.Answer, record *kvpb.Record) (bool, error) {
-	if !a.Found || a.Record.Type == client.TypeString || !isPiece(record) {
-		return a.Found, nil
-	}
-	held, err := bulk.Retry(ctx, r.retries(), r.done, func() (bulk.Held, error) { return bulk.Inspect(ctx, r.to, record.Key) })
+// findExisting reports which keys count as existing. A half-loaded collection does not, if the backup
+// has a collection to replace it with.
+func (r *restoration) findExisting(ctx context.Context, batch []*kvpb.Record) ([]bool, error) {
+	answers, err := r.look(ctx, batch, client.OmitValue())
 	if err != nil {
-		return false, fmt.Errorf("read key %q: %w", record.Key, err)
+		return nil, err
 	}
-	return held.Found && !held.HalfLoaded(), nil
+	exists := make([]bool, len(batch))
+	var collections [][]byte
+	var places []int
+	for i, a := range answers {
+		exists[i] = a.Found
+		if a.Found && a.Record.Type != client.TypeString && isPiece(batch[i]) {
+			collections = append(collections, batch[i].Key)
+			places = append(places, i)
+		}
+	}
+	held, err := bulk.InspectAll(ctx, r.to, collections, r.retries(), r.done)
+	for i, h := range held {
+		exists[places[i]] = h.Found && !h.HalfLoaded()
+	}
+	return exists, err
 }

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,6 +31,10 @@ type troubled struct {
 	dumped func(key string, p client.Piece) error
 	// loading stands around each load.
 	loading func(key string, p client.Piece, load func() (client.Write, error)) (client.Write, error)
+	// released makes it a cluster of release 0.3, which has neither pieces in scans nor batches of loads.
+	released bool
+	// singles counts the dumps and loads of one key.
+	singles atomic.Int64
 }
 
 func newTroubled(t *testing.T) *troubled {
@@ -44,10 +50,14 @@ func (*troubled) ReleaseCut(context.Context, []byte) error { return nil }
 
 func (c *troubled) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error] {
 	r.Cut = nil
+	if c.released && r.WithPieces {
+		r.WithTypes, r.WithPieces = true, false
+	}
 	return c.Sink.Scan(ctx, r)
 }
 
 func (c *troubled) Dump(ctx context.Context, key []byte, _ client.Source) iter.Seq2[client.Piece, error] {
+	c.singles.Add(1)
 	return func(yield func(client.Piece, error) bool) {
 		for p, err := range c.Sink.Dump(ctx, key, client.Source{}) {
 			if err == nil && c.dumped != nil {
@@ -63,6 +73,7 @@ func (c *troubled) Dump(ctx context.Context, key []byte, _ client.Source) iter.S
 }
 
 func (c *troubled) Load(ctx context.Context, key []byte, p client.Piece, options ...client.WriteOption) (client.Write, error) {
+	c.singles.Add(1)
 	load := func() (client.Write, error) { return c.Sink.Load(context.WithoutCancel(ctx), key, p, options...) }
 	if c.loading == nil {
 		return load()
@@ -70,6 +81,27 @@ func (c *troubled) Load(ctx context.Context, key []byte, p client.Piece, options
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.loading(string(key), p, load)
+}
+
+func (c *troubled) BatchLoad(ctx context.Context, loads ...client.LoadOp) ([]client.Outcome, error) {
+	if c.released {
+		return nil, refusalFor(kvpb.Reason_REASON_UNIMPLEMENTED)
+	}
+	if c.loading == nil {
+		return c.Sink.BatchLoad(ctx, loads...)
+	}
+	outcomes := make([]client.Outcome, len(loads))
+	for i, l := range loads {
+		outcomes[i].Write, outcomes[i].Err = c.Load(ctx, l.Key, l.Piece, l.Options...)
+	}
+	return outcomes, nil
+}
+
+func (c *troubled) BatchDump(ctx context.Context, keys [][]byte) ([]client.Answer, error) {
+	if c.released {
+		return c.BatchGet(ctx, keys, client.OmitValue()), nil
+	}
+	return c.Sink.BatchDump(ctx, keys)
 }
 
 func (c *troubled) do(args ...any) {
@@ -186,6 +218,42 @@ func TestCollectionsRoundTripDespiteABrokenDump(t *testing.T) {
 	}
 	if _, m := kept(t, thousand()[:1]); m.Format != 1 {
 		t.Errorf("a backup of strings has format %d", m.Format)
+	}
+}
+
+func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
+	const keys, probes = 600, 64
+	from := newTroubled(t)
+	from.do("eval", `for i = 1, ARGV[1] / 3 do
+		redis.call('hset', 'h'..i, 'name', i) redis.call('rpush', 'l'..i, i, 'x') redis.call('expire', 'l'..i, 3600) redis.call('set', 's'..i, i)
+		end return 1`, 0, keys)
+	var files [][]File
+	for _, released := range []bool{false, true} {
+		to := newTroubled(t)
+		from.released, to.released = released, released
+		b := from.backUp(Options{})
+		files = append(files, b.Files)
+		to.expectRestored(b, RestoreOptions{}, Restored{Written: keys})
+		to.expectRestored(b, RestoreOptions{Merge: true}, Restored{Existing: keys})
+		to.expectRestored(b, RestoreOptions{Merge: true, DryRun: true}, Restored{Existing: keys})
+		to.expectSameAs(from)
+		if dumps, others := from.singles.Load(), to.singles.Load(); !released && (dumps > 0 || others > 3*probes) {
+			t.Errorf("the backup made %d calls for single keys, and the restores %d", dumps, others)
+		}
+	}
+	if !slices.Equal(files[0], files[1]) {
+		t.Errorf("the parts depend on how they were read: %+v", files)
+	}
+}
+
+func TestAMergeKeepsALargeStringAndCompletesAHalfLoadedKey(t *testing.T) {
+	b, to := filled(t).backUp(Options{}), newTroubled(t)
+	to.do("set", "hash", strings.Repeat("v", 1<<20))
+	if _, err := to.Load(t.Context(), []byte("set"), client.Piece{Type: client.TypeSet, Elements: []client.Element{{nil}}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, dryRun := range []bool{true, false} {
+		to.expectRestored(b, RestoreOptions{Merge: true, DryRun: dryRun}, Restored{Written: filledKeys - 1, Existing: 1})
 	}
 }
 

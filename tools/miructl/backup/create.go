@@ -127,7 +127,7 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
 	since := time.Now()
-	r.WithTypes = true
+	r.WithPieces = true
 	for {
 		before := c.done.Bytes.Load()
 		err := c.stretch(ctx, from, &r)

@@ -176,11 +176,12 @@ const (
 )
 
 // batches hands records to do, many at a time. What expired is left out, and counted. The records of
-// a collection with several pieces go to doLarge instead, one by one.
+// a collection with several pieces go to doLarge instead, one by one. An error ends only the reading:
+// to cancel the calls under way would leave their outcomes unknown.
 func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
 	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
 ) error {
-	group, ctx := errgroup.WithContext(ctx)
+	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
 	var batch []*kvpb.Record
 	var size int64
@@ -191,7 +192,7 @@ func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
 		batch, size = nil, 0
 	}
 	var stopped error
-	for record, err := range m.records(ctx, from) {
+	for record, err := range m.records(reading, from) {
 		if stopped = err; stopped != nil {
 			break
 		}
@@ -229,15 +230,11 @@ func (r *restoration) progress(record *kvpb.Record) {
 
 // survey counts which keys the cluster holds.
 func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
-	answers, err := r.look(ctx, batch, client.OmitValue())
+	exists, err := r.findExisting(ctx, batch)
 	if err != nil {
 		return err
 	}
-	for i, a := range answers {
-		held, err := r.holds(ctx, a, batch[i])
-		if err != nil {
-			return err
-		}
+	for i, held := range exists {
 		if held {
 			r.existing.Add(1)
 			r.conflict.CompareAndSwap(nil, &batch[i].Key)

@@ -20,6 +20,8 @@ type Collections interface {
 	Reader
 	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
 	Load(ctx context.Context, key []byte, p client.Piece, options ...client.WriteOption) (client.Write, error)
+	BatchDump(ctx context.Context, keys [][]byte) ([]client.Answer, error)
+	BatchLoad(ctx context.Context, loads ...client.LoadOp) ([]client.Outcome, error)
 }
 
 // Outcome is what has become of a collection.
@@ -89,19 +91,22 @@ func (l *CollectionLoad) expiresWithin(d time.Duration) bool {
 	return !l.Expiry.IsZero() && time.Until(l.Expiry) <= d
 }
 
+func (l *CollectionLoad) expiry() []client.WriteOption {
+	if l.Expiry.IsZero() {
+		return nil
+	}
+	return []client.WriteOption{client.ExpireAt(l.Expiry)}
+}
+
 // begin writes the first piece, or finds that the key is to be kept.
 func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
-	var expiry []client.WriteOption
-	if !l.Expiry.IsZero() {
-		expiry = append(expiry, client.ExpireAt(l.Expiry))
-	}
 	if p.Last && !l.KeepExisting {
-		_, _, err := l.send(ctx, p, expiry...)
+		_, _, err := l.send(ctx, p, l.expiry()...)
 		return err
 	}
 	condition := client.IfAbsent()
 	for range maxTakeovers {
-		applied, _, err := l.send(ctx, p, append(expiry, condition)...)
+		applied, _, err := l.send(ctx, p, append(l.expiry(), condition)...)
 		if applied || err != nil {
 			return err
 		}

@@ -6,5 +6,5 @@
 // last one wins. It knows the cluster only through the methods it calls.
 //
 // The files collection_*.go have what restores and imports share: the writing of a collection in
-// pieces, its digest, and a temporary file for pieces.
+// pieces and of small ones in batches, their digest, and a temporary file for pieces.
 package bulk

@@ -23,7 +23,11 @@ type spooled struct {
 	// At is the position of its first piece.
 	At     int64
 	Digest bulk.Digest
+	// Small is set if it has one piece of at most smallBytes, and so is written in a batch.
+	Small bool
 }
+
+const smallBytes = 16 << 10
 
 func (c spooled) expiry() time.Time {
 	if c.ExpiryMs == 0 {
@@ -131,6 +135,7 @@ func (b *builder) finish() error {
 		return nil
 	}
 	b.piece.Last = true
+	b.about.Small = b.piece.Offset == 0 && b.bytes <= smallBytes
 	if err := b.flush(); err != nil {
 		return err
 	}

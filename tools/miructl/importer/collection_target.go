@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,60 +18,119 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 
-// maxCollectionsInflight bounds the memory, as each holds a piece of about 1 MiB.
-const maxCollectionsInflight = 32
+const (
+	// maxBatchesInflight bounds the memory, as each holds about 1 MiB.
+	maxBatchesInflight = 32
+	// batchCollections is how many small collections share a call.
+	batchCollections = 64
+)
 
 // Check fails if the cluster cannot hold the snapshot's collections. It only reads.
 func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachCollection calls do for many collections at a time, until the first error.
-func (t Target) eachCollection(ctx context.Context, s *Snapshot, do func(context.Context, spooled) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(max(1, min(t.Options.Inflight, maxCollectionsInflight)))
-	var stopped error
-	for c, err := range s.collections() {
-		if stopped = errors.Join(temporaryFileError(err), ctx.Err()); stopped != nil {
-			break
+// eachBatch calls do for batches of the small collections, or else for each of the others alone. It
+// starts none after an error, and cancels no call, because that would leave its outcome unknown.
+func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
+	inflight, size := max(1, t.Options.Inflight), 1
+	if small {
+		size = min(inflight, batchCollections)
+	}
+	group, reading := errgroup.WithContext(ctx)
+	group.SetLimit(min(inflight/size, maxBatchesInflight))
+	var batch []spooled
+	start := func() {
+		if whole := batch; len(whole) > 0 {
+			group.Go(func() error { return do(whole) })
 		}
-		group.Go(func() error { return do(ctx, c) })
+		batch = nil
 	}
-	if err := group.Wait(); err != nil {
-		return err
+	for c, err := range s.collections() {
+		if stopped := cmp.Or(temporaryFileError(err), reading.Err()); stopped != nil {
+			return cmp.Or(group.Wait(), stopped)
+		}
+		if c.Small == small {
+			batch = append(batch, c)
+		}
+		if len(batch) == size {
+			start()
+		}
 	}
-	return stopped
+	start()
+	return group.Wait()
+}
+
+// collectionWriter writes the collections of a snapshot, and counts their outcomes.
+type collectionWriter struct {
+	Target
+	from *Snapshot
+	done *Progress
+
+	kept, unknown atomic.Int64
+	// SCAN may repeat a key, and two loads of one key in several pieces would disturb each other.
+	locks [1024]sync.Mutex
+	seed  maphash.Seed
 }
 
 // writeCollections returns how many were kept. Like that of bulk.Load, its error is a *bulk.Stopped.
 func (t Target) writeCollections(ctx context.Context, s *Snapshot, done *Progress) (int64, error) {
-	var kept, unknown atomic.Int64
-	// SCAN may repeat a key, and two loads of one key would disturb each other.
-	locks, seed := make([]sync.Mutex, 1024), maphash.MakeSeed()
-	err := t.eachCollection(ctx, s, func(ctx context.Context, c spooled) error {
-		lock := &locks[maphash.Bytes(seed, c.Key)%uint64(len(locks))]
-		lock.Lock()
-		defer lock.Unlock()
-		load := &bulk.CollectionLoad{To: t.Cluster, Key: c.Key, Expiry: c.expiry(), KeepExisting: t.KeepExisting, Options: t.Options, Done: &done.Progress}
-		err := loadPieces(ctx, s, c, load, done)
-		switch {
-		case err != nil && load.Touched:
-			unknown.Add(1)
-		case err != nil:
-		case load.Outcome == bulk.Expired:
-			done.Expired.Add(1)
-		case load.Outcome == bulk.Kept:
-			kept.Add(1)
-			done.Records.Add(1)
-		default:
-			done.Records.Add(1)
-		}
-		return err
-	})
-	if err != nil {
-		err = &bulk.Stopped{Unknown: int(unknown.Load()), Err: err}
+	w := &collectionWriter{Target: t, from: s, done: done, seed: maphash.MakeSeed()}
+	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return w.writeSmall(ctx, batch) })
+	if err == nil {
+		err = t.eachBatch(ctx, s, false, func(batch []spooled) error { return w.writeLarge(ctx, batch[0]) })
 	}
-	return kept.Load(), err
+	if err != nil {
+		err = &bulk.Stopped{Unknown: int(w.unknown.Load()), Err: err}
+	}
+	return w.kept.Load(), err
+}
+
+func (w *collectionWriter) writeSmall(ctx context.Context, batch []spooled) error {
+	loads := make([]bulk.WholeLoad, len(batch))
+	for i, c := range batch {
+		for p, err := range c.pieces(w.from) {
+			if err != nil {
+				return temporaryFileError(err)
+			}
+			loads[i] = bulk.WholeLoad{CollectionLoad: w.newLoad(c), Piece: p}
+		}
+	}
+	err := bulk.LoadAll(ctx, loads)
+	for _, load := range loads {
+		w.count(load.CollectionLoad)
+		w.done.Elements.Add(int64(len(load.Piece.Elements)))
+	}
+	return err
+}
+
+func (w *collectionWriter) writeLarge(ctx context.Context, c spooled) error {
+	lock := &w.locks[maphash.Bytes(w.seed, c.Key)%uint64(len(w.locks))]
+	lock.Lock()
+	defer lock.Unlock()
+	load := w.newLoad(c)
+	defer w.count(load)
+	return loadPieces(ctx, w.from, c, load, w.done)
+}
+
+func (w *collectionWriter) newLoad(c spooled) *bulk.CollectionLoad {
+	return &bulk.CollectionLoad{To: w.Cluster, Key: c.Key, Expiry: c.expiry(), KeepExisting: w.KeepExisting, Options: w.Options, Done: &w.done.Progress}
+}
+
+func (w *collectionWriter) count(load *bulk.CollectionLoad) {
+	switch load.Outcome {
+	case bulk.Unfinished:
+		if load.Touched {
+			w.unknown.Add(1)
+		}
+	case bulk.Expired:
+		w.done.Expired.Add(1)
+	case bulk.Kept:
+		w.kept.Add(1)
+		w.done.Records.Add(1)
+	case bulk.Written:
+		w.done.Records.Add(1)
+	}
 }
 
 func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.CollectionLoad, done *Progress) error {
@@ -86,51 +146,97 @@ func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.Collecti
 	return nil
 }
 
-// compareCollections dumps each collection, and compares its digest with that of the source.
+// comparison compares the digests of collections with those of the source.
+type comparison struct {
+	Target
+	done *Progress
+
+	mu    sync.Mutex
+	found []bulk.Difference
+}
+
 func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
-	var mu sync.Mutex
-	var found []bulk.Difference
-	err := t.eachCollection(ctx, s, func(ctx context.Context, c spooled) error {
-		d, err := bulk.Retry(ctx, t.Options, &done.Progress, func() (bulk.Difference, error) { return t.describe(ctx, c, done) })
-		if err != nil {
-			return fmt.Errorf("key %.80s: %w", kvtext.Escape(c.Key), err)
+	x := &comparison{Target: t, done: done}
+	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return x.compareSmall(ctx, batch) })
+	if err == nil {
+		err = t.eachBatch(ctx, s, false, func(batch []spooled) error { return x.compareDump(ctx, batch[0]) })
+	}
+	slices.SortFunc(x.found, func(a, b bulk.Difference) int { return slices.Compare(a.Key, b.Key) })
+	return x.found, err
+}
+
+// compareSmall dumps only the keys for which the batch has no piece.
+func (x *comparison) compareSmall(ctx context.Context, batch []spooled) error {
+	keys := make([][]byte, len(batch))
+	for i, c := range batch {
+		keys[i] = c.Key
+	}
+	var open []spooled
+	for i, a := range bulk.DumpSmall(ctx, x.Cluster, keys) {
+		if a.Record.Piece == nil {
+			open = append(open, batch[i])
+			continue
 		}
-		if d.WantExpiry.Passed(time.Now()) {
-			done.Expired.Add(1)
-			return nil
+		d, has := x.absent(batch[i]), new(bulk.Digest)
+		x.addPiece(&d, has, *a.Record.Piece)
+		if err := x.judge(d); err != nil {
+			return err
 		}
-		done.Records.Add(1)
-		if slices.Equal(d.Has, d.Want) && d.WantExpiry.Matches(d.HasExpiry) {
-			return nil
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		found = append(found, d)
-		if len(found) > bulk.MaxDifferences {
-			return bulk.ErrTooManyDifferences
-		}
-		return nil
-	})
-	slices.SortFunc(found, func(a, b bulk.Difference) int { return slices.Compare(a.Key, b.Key) })
-	return found, err
+	}
+	return bulk.Singly(open, func(c spooled) error { return x.compareDump(ctx, c) })
+}
+
+func (x *comparison) compareDump(ctx context.Context, c spooled) error {
+	d, err := bulk.Retry(ctx, x.Options, &x.done.Progress, func() (bulk.Difference, error) { return x.describe(ctx, c) })
+	if err != nil {
+		return fmt.Errorf("key %.80s: %w", kvtext.Escape(c.Key), err)
+	}
+	return x.judge(d)
 }
 
 // describe returns what the source and the cluster hold under a key.
-func (t Target) describe(ctx context.Context, c spooled, done *Progress) (bulk.Difference, error) {
-	d := bulk.Difference{Key: c.Key, Want: []byte(c.Digest.String()), WantExpiry: expiryToMatch(c.ExpiryMs, t.KeepExisting)}
-	var has bulk.Digest
-	for p, err := range t.Cluster.Dump(ctx, c.Key, client.Source{}) {
+func (x *comparison) describe(ctx context.Context, c spooled) (bulk.Difference, error) {
+	d, has := x.absent(c), new(bulk.Digest)
+	for p, err := range x.Cluster.Dump(ctx, c.Key, client.Source{}) {
 		if errors.Is(err, client.ErrWrongType) {
 			d.Found, d.Has = true, []byte("a string")
 			return d, nil
 		}
 		if err != nil {
-			done.Elements.Add(-int64(has.Elements))
+			x.done.Elements.Add(-int64(has.Elements))
 			return d, err
 		}
-		has.Add(p)
-		done.Elements.Add(int64(len(p.Elements)))
-		d.Found, d.Has, d.HasExpiry = true, []byte(has.String()), p.Expiry
+		x.addPiece(&d, has, p)
 	}
 	return d, nil
+}
+
+// absent describes a key that the cluster lacks.
+func (x *comparison) absent(c spooled) bulk.Difference {
+	return bulk.Difference{Key: c.Key, Want: []byte(c.Digest.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
+}
+
+func (x *comparison) addPiece(d *bulk.Difference, has *bulk.Digest, p client.Piece) {
+	has.Add(p)
+	x.done.Elements.Add(int64(len(p.Elements)))
+	d.Found, d.Has, d.HasExpiry = true, []byte(has.String()), p.Expiry
+}
+
+// judge counts a key, and keeps its description if it differs.
+func (x *comparison) judge(d bulk.Difference) error {
+	if d.WantExpiry.Passed(time.Now()) {
+		x.done.Expired.Add(1)
+		return nil
+	}
+	x.done.Records.Add(1)
+	if slices.Equal(d.Has, d.Want) && d.WantExpiry.Matches(d.HasExpiry) {
+		return nil
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.found = append(x.found, d)
+	if len(x.found) > bulk.MaxDifferences {
+		return bulk.ErrTooManyDifferences
+	}
+	return nil
 }

@@ -1,7 +1,9 @@
 package importer
 
 import (
+	"context"
 	"fmt"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
@@ -83,6 +85,37 @@ func TestImportedCollectionsAnswerAsInRedis(t *testing.T) {
 	}
 	if _, found := importInto(t, Target{Cluster: to}, got); len(found) > 0 {
 		t.Errorf("after overwriting: %+v", found)
+	}
+}
+
+// batchesOnly fails the test at a call for one collection.
+type batchesOnly struct {
+	Cluster
+	t *testing.T
+}
+
+func (c batchesOnly) Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error] {
+	c.t.Errorf("%s is dumped alone", key)
+	return c.Cluster.Dump(ctx, key, from)
+}
+
+func (c batchesOnly) Load(ctx context.Context, key []byte, p client.Piece, options ...client.WriteOption) (client.Write, error) {
+	c.t.Errorf("%s is loaded alone", key)
+	return c.Cluster.Load(ctx, key, p, options...)
+}
+
+func TestSmallCollectionsAreWrittenAndComparedInBatches(t *testing.T) {
+	const keys = 150
+	s, to := startRedis(t), clustertest.New(t)
+	s.do("eval", `for i = 1, ARGV[1] do redis.call('hset', i, 'f', i) end return redis.call('expire', 1, 3600)`, 0, keys)
+	got := take(t, NewRedis(s.plain, Database{}), "")
+	target := Target{Cluster: batchesOnly{to, t}, Options: bulk.Options{Inflight: 256}, KeepExisting: true}
+	if kept, found := importInto(t, target, got); kept != 0 || len(found) > 0 {
+		t.Errorf("kept %d; %+v differ", kept, found)
+	}
+	check[int64](t)(to.Redis.HSet(t.Context(), "7", "f", "other").Result())
+	if kept, found := importInto(t, target, got); kept != keys || len(found) != 1 || string(found[0].Key) != "7" {
+		t.Errorf("after a change: kept %d; %+v differ", kept, found)
 	}
 }
 
