@@ -7,7 +7,7 @@
 // A source is only read.
 //
 //	to change                                    edit
-//	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go
+//	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go, etcd_pages.go
 //	how collections are read from Redis          redis_collections.go, redis_streams.go
 //	their limits; their writing and comparison   collection_snapshot.go; collection_target.go
 //	how a source is reached                      source.go

@@ -13,12 +13,8 @@ import (
 	"go.uber.org/zap"
 )
 
-const (
-	// A page grows while it stays below fetchBytes, because etcd counts all later keys for each one.
-	firstPageKeys, maxPageKeys = 16, 8192
-	// maxLeases bounds the leases whose end is remembered.
-	maxLeases = 1 << 20
-)
+// maxLeases bounds the leases whose end is remembered.
+const maxLeases = 1 << 20
 
 // Etcd reads a running cluster at one revision.
 type Etcd struct {
@@ -50,31 +46,24 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 		return err
 	}
 	e.firstKey = cmp.Or(prefix, "\x00")
-	start, end := e.firstKey, clientv3.GetPrefixRangeEnd(prefix)
-	for limit := int64(firstPageKeys); ; {
-		page, err := e.get(ctx, start, clientv3.WithRange(end), clientv3.WithLimit(limit), clientv3.WithRev(e.revision))
+	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
+		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
+		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) { // so etcd has answered before
+			continue
+		}
 		if err != nil {
 			return err
 		}
 		e.revision = cmp.Or(e.revision, page.Header.Revision)
 		to.Revision = e.revision
-		size := 0
 		for _, kv := range page.Kvs {
 			if err := e.add(ctx, kv, to); err != nil {
 				return err
 			}
-			size += len(kv.Key) + len(kv.Value)
-			start = string(kv.Key) + "\x00"
 		}
-		if !page.More {
-			return nil
-		}
-		if size < fetchBytes/2 {
-			limit = min(2*limit, maxPageKeys)
-		} else {
-			limit = max(limit/2, 1)
-		}
+		next.advance(page)
 	}
+	return nil
 }
 
 // Changed implements Source. It also sees changes outside the prefix.

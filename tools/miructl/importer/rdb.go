@@ -72,6 +72,7 @@ var (
 	}
 	// loadFailures explain the log of a server that could not load the file.
 	loadFailures = []struct{ logged, verdict string }{
+		{">>> 'sanitize-dump-payload", "needs Redis 6.2 or newer, which checks what it loads: name one with --redis-server"},
 		{"Wrong RDB checksum", "has a wrong checksum: copy it again"},
 		{"Can't handle RDB format version", "is of a newer version than this server reads: name a newer one with --redis-server"},
 		{"Wrong signature", "is of a format that this server does not read: name the one that wrote it with --redis-server"},

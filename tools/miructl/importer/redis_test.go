@@ -197,4 +197,12 @@ func TestAnRDBFileIsReadAndBadOnesAreRefused(t *testing.T) {
 	os.WriteFile(file.Path, good, 0o600)
 	file.Program = filepath.Join(s.dir, "absent")
 	expectRefusal(t, file, "needs redis-server")
+
+	file.Program = filepath.Join(s.dir, "redis-6.0")
+	os.WriteFile(file.Program, []byte(`#!/bin/sh
+echo "*** FATAL CONFIG FILE ERROR (Redis 6.0.16) ***"
+echo ">>> 'sanitize-dump-payload \"yes\"'"
+echo "Bad directive or wrong number of arguments"
+`), 0o700)
+	expectRefusal(t, file, "needs Redis 6.2")
 }
