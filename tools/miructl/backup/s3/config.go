@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -14,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"gopkg.in/ini.v1"
 )
@@ -41,6 +41,9 @@ type Options struct {
 	Timeout time.Duration
 	// Patience is how long a request is repeated, once the server has answered any. Default 1 min.
 	Patience time.Duration
+
+	// transport replaces the network in tests.
+	transport http.RoundTripper
 }
 
 func (o Options) withDefaults(profile *ini.Section) Options {
@@ -84,6 +87,13 @@ func parseEndpoint(text string) (*url.URL, error) {
 	return u, nil
 }
 
+// wantsDualStack reports whether Amazon is to be reached by its names for IPv4 and IPv6. The library
+// would always use them, but the private DNS of a VPC endpoint and lists of allowed hosts often lack them.
+func wantsDualStack(endpoint *url.URL, profile *ini.Section) bool {
+	setting := cmp.Or(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), profile.Key("use_dualstack_endpoint").String())
+	return strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(setting, "true")
+}
+
 func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
 
 // readProfile returns the profile's section of the AWS config file, which may be empty.
@@ -113,45 +123,6 @@ func readAWSFile(variable, name string) (*ini.File, error) {
 		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
 	}
 	return file, nil
-}
-
-// findCredentials chooses one source. It never falls back to anonymous requests.
-func findCredentials(instanceRole bool) (*credentials.Credentials, error) {
-	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	switch {
-	case instanceRole:
-		return roleCredentials()
-	case id != "" && secret != "":
-		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
-	case id != "" || secret != "":
-		return nil, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
-	}
-	if _, err := readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials"); err != nil {
-		return nil, err
-	}
-	const remedy = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"
-	found := credentials.NewFileAWSCredentials("", profileName())
-	value, err := found.GetWithContext(nil)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !ini.IsErrDelimiterNotFound(err) {
-		return nil, fmt.Errorf("no credentials for S3 in the profile %s (%w): %s", profileName(), err, remedy)
-	}
-	if value.AccessKeyID == "" {
-		return nil, errors.New("no credentials for S3: " + remedy)
-	}
-	return found, nil
-}
-
-// roleCredentials asks for the role of a pod, a container or the machine, as the environment says.
-func roleCredentials() (*credentials.Credentials, error) {
-	role := &credentials.IAM{Client: roleClient()}
-	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
-		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
-	}
-	found := credentials.New(role)
-	if _, err := found.GetWithContext(nil); err != nil {
-		return nil, fmt.Errorf("--s3-instance-role: has this machine a role? %w", err)
-	}
-	return found, nil
 }
 
 func tlsConfig(caFile string) (*tls.Config, error) {

@@ -8,6 +8,6 @@
 //
 //	to change                                   edit
 //	the requests                                prefix.go; reading: download.go
-//	endpoint, region, CA and credentials        config.go
+//	endpoint, region and CA; credentials        config.go; credentials.go
 //	timeouts, retries, and the text of errors   retry.go
 package s3

@@ -26,7 +26,7 @@ func (d *download) request() error {
 			return err
 		}
 	}
-	body, rest, _, err := d.from.client.GetObject(d.ctx, d.from.bucket, d.from.prefix+d.name, options)
+	body, rest, _, err := d.from.client.Load().GetObject(d.ctx, d.from.bucket, d.from.prefix+d.name, options)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
@@ -25,7 +26,13 @@ const partBytes = 32 << 20
 
 // Prefix is a backup.Location in a bucket.
 type Prefix struct {
-	client         *minio.Core
+	// client is replaced at most once, by followRegion.
+	client    atomic.Pointer[minio.Core]
+	options   minio.Options
+	dualStack bool
+	// guessesRegion is set while neither the user nor a refusal has named the region.
+	guessesRegion atomic.Bool
+
 	endpoint       *url.URL
 	bucket, prefix string
 	patience       time.Duration
@@ -53,18 +60,33 @@ func Open(location string, o Options) (*Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
-	secrets, err := findCredentials(o.InstanceRole)
+	secrets, err := findCredentials(o.InstanceRole, profile)
 	if err != nil {
 		return nil, err
 	}
-	client, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: secrets, Secure: endpoint.Scheme == "https", Region: o.Region, Transport: newTransport(trust, o.Timeout),
-		MaxRetries: 1, // see retry
-	})
-	if err != nil {
+	if o.transport == nil {
+		o.transport = newTransport(trust, o.Timeout)
+	}
+	p := &Prefix{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, prefix: prefix, patience: o.Patience}
+	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // see retry
+	p.guessesRegion.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
+	if err := p.useRegion(o.Region); err != nil {
 		return nil, err
 	}
-	return &Prefix{client: client, endpoint: endpoint, bucket: bucket, prefix: prefix, patience: o.Patience}, nil
+	return p, nil
+}
+
+// useRegion makes a client. With an empty region it asks the server.
+func (p *Prefix) useRegion(region string) error {
+	options := p.options
+	options.Region = region
+	client, err := minio.NewCore(p.endpoint.Host, &options)
+	if err != nil {
+		return err
+	}
+	client.SetS3EnableDualstack(p.dualStack)
+	p.client.Store(client)
+	return nil
 }
 
 func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
@@ -76,7 +98,7 @@ func (p *Prefix) PartBytes() int64 { return partBytes }
 func (p *Prefix) List(ctx context.Context, match func(string) bool) (sizes map[string]int64, err error) {
 	err = p.retry(ctx, "list", "", func() error {
 		sizes = map[string]int64{}
-		for object := range p.client.ListObjectsIter(ctx, p.bucket, minio.ListObjectsOptions{Prefix: p.prefix}) {
+		for object := range p.client.Load().ListObjectsIter(ctx, p.bucket, minio.ListObjectsOptions{Prefix: p.prefix}) {
 			if object.Err != nil {
 				return object.Err
 			}
@@ -103,7 +125,7 @@ func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
 	weak, strong := md5.Sum(data), sha256.Sum256(data)
 	return p.retry(ctx, "write", name, func() error {
-		_, err := p.client.PutObject(ctx, p.bucket, p.prefix+name, bytes.NewReader(data), int64(len(data)),
+		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, bytes.NewReader(data), int64(len(data)),
 			base64.StdEncoding.EncodeToString(weak[:]), hex.EncodeToString(strong[:]), minio.PutObjectOptions{DisableContentSha256: true})
 		return err
 	})
@@ -115,7 +137,7 @@ func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to:
 // Remove implements backup.Location.
 func (p *Prefix) Remove(ctx context.Context, name string) error {
 	err := p.retry(ctx, "remove", name, func() error {
-		return p.client.RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
+		return p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

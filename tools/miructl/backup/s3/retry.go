@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,9 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 	var firstFailure time.Time
 	for attempt := 1; ; attempt++ {
 		err := request()
+		if p.followRegion(err) {
+			err = request()
+		}
 		if err == nil {
 			p.answered.Store(true)
 			return nil
@@ -49,6 +53,20 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 	}
 }
 
+// followRegion changes to the region that a refusal names, and reports whether it did. To ask for the
+// region needs s3:GetBucketLocation, and without that the library assumes us-east-1.
+func (p *Prefix) followRegion(err error) bool {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	if !isWrongRegion(answer) || answer.Region == "" || !p.guessesRegion.Swap(false) {
+		return false
+	}
+	return p.useRegion(answer.Region) == nil
+}
+
+func isWrongRegion(answer minio.ErrorResponse) bool {
+	return slices.Contains([]string{"AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"}, answer.Code)
+}
+
 func temporary(err error) bool {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
@@ -66,9 +84,15 @@ func temporary(err error) bool {
 // explain gives cause and remedy. It leaves out what a server says about credentials, and any
 // answer that is not an S3 error, because they may quote the request's headers.
 func (p *Prefix) explain(err error) error {
+	if failed, ok := errors.AsType[credentialsError](err); ok {
+		return failed
+	}
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
 		return p.explainConnection(err)
+	}
+	if isWrongRegion(answer) {
+		return fmt.Errorf("%s refuses the request (%s): set --s3-region to the bucket's region %.64s", p.endpoint, answer.Code, answer.Region)
 	}
 	switch answer.Code {
 	case "NoSuchKey":
@@ -79,8 +103,6 @@ func (p *Prefix) explain(err error) error {
 		return fmt.Errorf("%s refuses the credentials (%s): check the access key, its secret and the session token", p.endpoint, answer.Code)
 	case "AccessDenied":
 		return fmt.Errorf("%s denies access: check the credentials, and that they may list the bucket and get, put and delete objects under the prefix", p.endpoint)
-	case "AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect":
-		return fmt.Errorf("%s refuses the request (%s): set --s3-region to the bucket's region %s", p.endpoint, answer.Code, answer.Region)
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("the clocks of this machine and of %s differ too much: run NTP", p.endpoint)
 	}
@@ -90,17 +112,22 @@ func (p *Prefix) explain(err error) error {
 	return fmt.Errorf("%s answers %.64s: %.200s", p.endpoint, answer.Code, answer.Message)
 }
 
+// explainConnection names the host that was dialled. At Amazon it has the bucket and the region in it.
 func (p *Prefix) explainConnection(err error) error {
+	dialled := p.endpoint
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // without the long URL
+		if u, invalid := url.Parse(failed.URL); invalid == nil {
+			dialled = &url.URL{Scheme: u.Scheme, Host: u.Host}
+		}
 	}
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return fmt.Errorf("the certificate of %s is not trusted (%w): give its CA as --s3-ca, and use a name that it lists", p.endpoint, err)
+		return fmt.Errorf("the certificate of %s is not trusted (%w): give its CA as --s3-ca, and use a name that it lists", dialled, err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%s has no TLS: write http:// in --s3-endpoint", p.endpoint.Host)
 	}
-	return fmt.Errorf("%w at %s (%w): is it running, and is --s3-endpoint right?", ErrUnreachable, p.endpoint, err)
+	return fmt.Errorf("%w at %s (%w): is it running, and is --s3-endpoint right?", ErrUnreachable, dialled, err)
 }
 
 // newTransport bounds silence instead of the length of a request, which depends on the link.

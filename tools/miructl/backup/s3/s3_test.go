@@ -2,6 +2,8 @@ package s3
 
 import (
 	"bytes"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"gopkg.in/ini.v1"
 )
 
 // These tests cause the faults that a real server does not. TestEndToEndABackupGoesThroughS3 uses one.
@@ -136,7 +140,7 @@ func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
 	if o := (Options{}).withDefaults(profile); o.Region != "there" || o.Endpoint != "http://127.0.0.1:1" {
 		t.Errorf("%+v", o)
 	}
-	found, err := findCredentials(false)
+	found, err := findCredentials(false, profile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,6 +152,7 @@ func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
 func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 	isolate(t)
 	var asked atomic.Int32
+	noProfile := ini.Empty().Section("")
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", serve(t, func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
 		if strings.HasSuffix(r.URL.Path, "/name") {
@@ -156,14 +161,107 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 		}
 		fmt.Fprint(w, "name")
 	}))
-	if _, err := findCredentials(false); err == nil || asked.Load() > 0 {
+	if _, err := findCredentials(false, noProfile); err == nil || asked.Load() > 0 {
 		t.Errorf("without the option: %d requests, %v", asked.Load(), err)
 	}
-	found, err := findCredentials(true)
+	found, err := findCredentials(true, noProfile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if value, _ := found.GetWithContext(nil); value.AccessKeyID != "of-role" {
 		t.Errorf("the access key is %q", value.AccessKeyID)
+	}
+}
+
+// nowhere records the host of a request, and connects to none.
+type nowhere struct{ host string }
+
+func (n *nowhere) RoundTrip(r *http.Request) (*http.Response, error) {
+	n.host = r.URL.Host
+	return nil, &tls.CertificateVerificationError{Err: errors.New("no network")} // is not retried
+}
+
+func TestAmazonIsReachedByItsDualStackNameOnlyOnRequest(t *testing.T) {
+	const plain, dual = "bucket.s3.eu-west-1.amazonaws.com", "bucket.s3.dualstack.eu-west-1.amazonaws.com"
+	for _, c := range []struct{ endpoint, variable, config, want string }{
+		{want: plain},
+		{endpoint: "https://s3.eu-west-1.amazonaws.com", want: plain},
+		{endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com", want: dual},
+		{variable: "true", want: dual},
+		{config: "use_dualstack_endpoint = true", want: dual},
+		{config: "use_dualstack_endpoint = true", variable: "false", want: plain},
+	} {
+		withProfile(t, c.config+"\n"+someKeys)
+		t.Setenv("AWS_USE_DUALSTACK_ENDPOINT", c.variable)
+		var network nowhere
+		p, err := Open("s3://bucket/b", Options{Endpoint: c.endpoint, Region: "eu-west-1", transport: &network})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := p.WriteFile(t.Context(), "f", nil); network.host != c.want || !strings.Contains(fmt.Sprint(err), "https://"+c.want) {
+			t.Errorf("%+v: the request goes to %s: %v", c, network.host, err)
+		}
+	}
+}
+
+const someKeys = "aws_access_key_id = id\naws_secret_access_key = s"
+
+// withProfile makes an AWS config file with a default profile.
+func withProfile(t *testing.T, lines string) {
+	if err := os.WriteFile(filepath.Join(isolate(t), "config"), []byte("[default]\n"+lines+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTheRegionThatARefusalNamesIsUsedUnlessOneWasGiven(t *testing.T) {
+	for code, status := range map[string]int{"AuthorizationHeaderMalformed": http.StatusBadRequest, "PermanentRedirect": http.StatusMovedPermanently} {
+		endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Query().Has("location"):
+				http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+			case !strings.Contains(r.Header.Get("Authorization"), "/eu-west-1/"):
+				w.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
+				http.Error(w, "<Error><Code>"+code+"</Code></Error>", status)
+			}
+		})
+		withProfile(t, someKeys)
+		for region, want := range map[string]string{"": "<nil>", "us-east-2": "set --s3-region to the bucket's region eu-west-1"} {
+			p, err := Open("s3://bucket/b", Options{Endpoint: endpoint, Region: region})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := p.WriteFile(t.Context(), "f", []byte("data")); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s with the region %q: %v", code, region, err)
+			}
+		}
+	}
+}
+
+func TestAProfileThatCannotBeFollowedIsRefused(t *testing.T) {
+	for profile, says := range map[string]string{
+		someKeys + "\nrole_arn = arn:aws:iam::1:role/r": "assumes no roles",
+		"credential_process = true":                     "needs an argument",
+		`credential_process = "/no such/file" now`:      "cannot have quotes",
+		"credential_process = false now":                "by hand",
+	} {
+		withProfile(t, profile)
+		if _, err := Open("s3://bucket/b", Options{Endpoint: "127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("%s: %v", profile, err)
+		}
+	}
+}
+
+func TestAFailedRenewalIsAnErrorOfTheCredentials(t *testing.T) {
+	expired := filepath.Join(t.TempDir(), "expired")
+	os.WriteFile(expired, []byte(`{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "s", "Expiration": "2000-01-01T00:00:00Z"}`), 0o600)
+	withProfile(t, "credential_process = cat "+expired)
+	p, err := Open("s3://bucket/b", Options{Endpoint: serve(t, func(http.ResponseWriter, *http.Request) {}), Region: "here"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	os.Remove(expired)
+	err = p.WriteFile(t.Context(), "f", nil)
+	if errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), "no credentials for S3 from the profile default") {
+		t.Error(err)
 	}
 }

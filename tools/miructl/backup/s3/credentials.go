@@ -1,0 +1,100 @@
+package s3
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
+)
+
+// throughCLI is the remedy for all that the library cannot do with a profile.
+const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
+
+// findCredentials chooses one source. It never falls back to anonymous requests.
+func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Credentials, error) {
+	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	switch {
+	case instanceRole:
+		return roleCredentials()
+	case id != "" && secret != "":
+		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
+	case id != "" || secret != "":
+		return nil, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
+	}
+	return profileCredentials(config)
+}
+
+func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
+	shared, err := readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+	if err != nil {
+		return nil, err
+	}
+	name := profileName()
+	setting := func(key string) string {
+		return cmp.Or(shared.Section(name).Key(key).String(), config.Key(key).String())
+	}
+	if setting("role_arn") != "" { // the library would ignore it, and act as the profile's base user
+		return nil, fmt.Errorf("the AWS profile %s has a role_arn, and miructl assumes no roles: "+throughCLI, name, name)
+	}
+	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"
+	from := source{Provider: &credentials.FileAWSCredentials{Profile: name}, name: "the profile " + name, remedy: setKeys}
+	switch process := setting("credential_process"); {
+	case setting("sso_role_name") != "":
+		from.remedy = fmt.Sprintf("run aws sso login; to have the SSO token renewed, "+throughCLI, name)
+	case len(strings.Fields(process)) == 1 || strings.ContainsAny(process, `"'`):
+		from.remedy = fmt.Sprintf("its credential_process needs an argument and cannot have quotes: change it, or "+throughCLI, name)
+	case process != "":
+		from.remedy = "run its credential_process by hand to see why"
+	}
+	found := credentials.New(from)
+	value, err := found.GetWithContext(nil)
+	if err != nil {
+		return nil, err
+	}
+	if value.AccessKeyID == "" {
+		return nil, errors.New("no credentials for S3: " + setKeys)
+	}
+	return found, nil
+}
+
+// roleCredentials asks for the role of a pod, a container or the machine, as the environment says.
+func roleCredentials() (*credentials.Credentials, error) {
+	role := &credentials.IAM{Client: roleClient()}
+	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
+		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
+	}
+	found := credentials.New(source{Provider: role, name: "--s3-instance-role", remedy: "has this machine a role?"})
+	if _, err := found.GetWithContext(nil); err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
+// source explains the errors of a provider. The library renews credentials inside a request, whose
+// failure would otherwise pass for one of the connection.
+type source struct {
+	credentials.Provider
+	name, remedy string
+}
+
+// credentialsError has cause and remedy already.
+type credentialsError struct{ error }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (s source) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	value, err := s.Provider.RetrieveWithCredContext(cc)
+	switch {
+	case err == nil:
+		return value, nil
+	case ini.IsErrDelimiterNotFound(err): // it quotes the line, which may hold a secret
+	case errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(err.Error(), "open "): // there are no AWS files
+	default:
+		return value, credentialsError{fmt.Errorf("no credentials for S3 from %s (%w): %s", s.name, err, s.remedy)}
+	}
+	return value, credentialsError{errors.New("no credentials for S3: " + s.remedy)}
+}
