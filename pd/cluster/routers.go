@@ -15,6 +15,10 @@ import (
 // end of its stream therefore does not show that it has stopped. The roster holds each router
 // from its first state until it announces its stop, and is stored in etcd for the next term.
 // Routers of releases that announce nothing are not on it.
+//
+// A recreated container keeps its address and gets another host name. So a new router succeeds the
+// only other one at its address, unless that reports again. Routers that have shared an address, as
+// behind a load balancer, succeed none: a silent one among them may still be serving.
 
 const (
 	// lostRouterShown is how long a silent router stays on the roster.
@@ -34,6 +38,8 @@ type rosterEntry struct {
 	attachment Attachment
 	state      *pdpb.RouterState
 	lastReport time.Time
+	// succeeded: a new router has taken its address since the report.
+	succeeded bool
 }
 
 // RestoreRouter adds a router that an earlier term knew.
@@ -51,8 +57,26 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 		delete(v.roster, id)
 		return false
 	}
-	v.roster[id] = rosterEntry{from, state, now}
+	if !known {
+		v.succeedRouter(id.Addr)
+	}
+	v.roster[id] = rosterEntry{attachment: from, state: state, lastReport: now}
 	return !known
+}
+
+// succeedRouter marks the router at an address, if there is exactly one. Its stream may outlast its
+// container by some seconds, so it is not removed at once.
+func (v *View) succeedRouter(addr string) {
+	holders := slices.DeleteFunc(v.Roster(), func(id RouterID) bool { return id.Addr != addr || v.roster[id].succeeded })
+	if len(holders) == 1 {
+		r := v.roster[holders[0]]
+		r.succeeded = true
+		v.roster[holders[0]] = r
+	}
+}
+
+func (v *View) routerReplaced(r rosterEntry, now time.Time) bool {
+	return r.succeeded && !v.routerPresent(r, now)
 }
 
 // Roster lists the routers that may be serving, in order.
@@ -62,9 +86,11 @@ func (v *View) Roster() []RouterID {
 	})
 }
 
-// ExpireRouters removes the routers that have been silent for lostRouterShown.
+// ExpireRouters removes the routers that were replaced, or have been silent for lostRouterShown.
 func (v *View) ExpireRouters(now time.Time) {
-	maps.DeleteFunc(v.roster, func(_ RouterID, r rosterEntry) bool { return v.routerSilence(r, now) > lostRouterShown })
+	maps.DeleteFunc(v.roster, func(_ RouterID, r rosterEntry) bool {
+		return v.routerReplaced(r, now) || v.routerSilence(r, now) > lostRouterShown
+	})
 }
 
 // ForgetRouter removes the routers at an address that do not report, and counts them.
@@ -88,7 +114,7 @@ func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.Unconfir
 	for _, id := range v.Roster() {
 		r := v.roster[id]
 		switch {
-		case r.state.GetAccessRevision() >= revision:
+		case r.state.GetAccessRevision() >= revision, v.routerReplaced(r, now):
 		case v.routerPresent(r, now):
 			expected = true
 			all = append(all, &pdpb.UnconfirmedRouter{Addr: id.Addr, Why: "it has not answered yet"})
@@ -124,7 +150,7 @@ func (v *View) findLostRouters(now time.Time) []Issue {
 		r := v.roster[id]
 		silence := v.routerSilence(r, now)
 		// After a failover its stream may still hang on the former driver.
-		if silence <= reportAfter || r.lastReport.IsZero() && silence <= settleTime || slices.Contains(rolledBack, id.Addr) {
+		if r.succeeded || silence <= reportAfter || r.lastReport.IsZero() && silence <= settleTime || slices.Contains(rolledBack, id.Addr) {
 			continue
 		}
 		issue := issuef("%v has not reported for %s and announced no stop: if it still runs, it serves with outdated users, quotas and routes", id, inWords(silence)).

@@ -21,14 +21,42 @@ func TestARouterThatLeavesWithoutStoppingIsAnIssue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := formed(t)
-			w.DetachRouter(w.attach(&pdpb.RouterState{Instance: "a:1"}))
+			a := w.attach(&pdpb.RouterState{Instance: "a:1"})
+			b := w.attach(&pdpb.RouterState{Instance: "b:1"}) // behind the same address
+			w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1"}, w.now)
+			w.DetachRouter(a)
 			w.passHealthy(5)
 			w.wantsKinds()
 			w.passHealthy(1)
-			w.attach(&pdpb.RouterState{Instance: "b:1"}) // behind the same address
+			w.ApplyRouterState(b, &pdpb.RouterState{Instance: "b:1"}, w.now)
+			w.attach(&pdpb.RouterState{Instance: "c:1"})
 			w.wantsKinds(pdpb.FindingRouterLost)
 			end(w)
 			w.wantsKinds()
+		})
+	}
+}
+
+func TestARecreatedRouterReplacesItsPredecessor(t *testing.T) {
+	old := &pdpb.RouterState{Instance: "a:1"}
+	for name, end := range map[string]func(*world){
+		"its stream has ended":        func(w *world) { w.DetachRouter(w.attach(old)) },
+		"its stream hangs":            func(w *world) { w.attach(old) },
+		"it outlived the driver":      func(w *world) { w.RestoreRouter(RouterID{"r:1", "a:1"}) },
+		"it has been recreated twice": func(w *world) { w.attach(old); w.attach(&pdpb.RouterState{Instance: "b:1"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := formed(t)
+			end(w)
+			state := &pdpb.RouterState{Instance: "new:1", AccessRevision: 1}
+			a := w.attach(state)
+			w.passHealthy(20)
+			w.ApplyRouterState(a, state, w.now)
+			w.wantsKinds()
+			unconfirmed, _ := w.Unconfirmed(1, w.now)
+			w.wants(len(unconfirmed), 0)
+			w.ExpireRouters(w.now)
+			w.wants(len(w.Roster()), 1)
 		})
 	}
 }
