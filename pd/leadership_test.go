@@ -220,12 +220,32 @@ func TestPlacementDriversAreReplaced(t *testing.T) {
 	survivor.stop(t)
 	startEmbedded(t, configs[0]) // with its usual flags from now on
 	listed(1)
+	waitDriverCountIssue(t, c, "has fallen from 3 to 1")
+	wantError(t, c.Placement().AcceptDrivers(slowCall(t), 2), "is 1, not 2")
+	if err := c.Placement().AcceptDrivers(slowCall(t), 1); err != nil {
+		t.Fatal(err)
+	}
+	waitDriverCountIssue(t, c, "")
 	for i := 1; i < 3; i++ {
 		again := config(i)
 		again.Join = clients[:1]
 		waitReady(t, startEmbedded(t, again))
 		listed(i + 1)
+		waitDriverCountIssue(t, c, map[int]string{2: "is even", 3: ""}[i+1])
 	}
+}
+
+// waitDriverCountIssue waits for an issue about the number of drivers; an empty text means none.
+func waitDriverCountIssue(t *testing.T, c *client.Client, want string) {
+	t.Helper()
+	waittest.UntilNil(t, "health says: "+want, func() error {
+		status, err := c.ClusterStatus(t.Context())
+		got := strings.Join(status.GetFindings(), "\n")
+		if err != nil || strings.Contains(got, "number of placement drivers") != (want != "") || !strings.Contains(got, want) {
+			return fmt.Errorf("%s, %v", got, err)
+		}
+		return nil
+	})
 }
 
 func TestReadinessReportsTheCause(t *testing.T) {

@@ -45,7 +45,7 @@ func (s *Server) startMember(ctx context.Context) error {
 func (s *Server) useEtcd(ctx context.Context) error {
 	for {
 		group, running := errgroup.WithContext(ctx)
-		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchAuthorities} {
+		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchAuthorities} {
 			group.Go(func() error { return run(running) })
 		}
 		if err := group.Wait(); !errors.Is(err, errNewAuthorities) {

@@ -50,6 +50,7 @@ type Server struct {
 	forward *forwarder
 
 	certificates certificateReports
+	drivers      driverCount
 }
 
 // New opens the ports of a placement driver. Nothing runs before Run.

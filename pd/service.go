@@ -1,11 +1,8 @@
 package pd
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -230,23 +227,4 @@ func (s *service) statusOf(t *term, err error) error {
 		return status.Error(codes.Aborted, err.Error())
 	}
 	return status.Error(codes.Unavailable, err.Error())
-}
-
-// findDrivers finds placement drivers that do not run: the loss of another one
-// may leave the rest without a quorum.
-func (s *Server) findDrivers() (issues []cluster.Issue) {
-	e := s.election.Load()
-	if s.member.Load() == nil || e == nil {
-		return nil
-	}
-	all := s.member.Load().Members()
-	for _, name := range all {
-		if !slices.ContainsFunc(e.All, func(c meta.Candidate) bool { return c.Name == name }) {
-			issues = append(issues, cluster.Issue{
-				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", cmp.Or(name, "(not started yet)"), len(e.All), len(all)),
-				Todo: "start it again, or a new one in its place (miruvor-pd --join)",
-			})
-		}
-	}
-	return issues
 }

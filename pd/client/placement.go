@@ -78,6 +78,12 @@ func (p Placement) ForgetRouter(ctx context.Context, addr string) error {
 	return err
 }
 
+// AcceptDrivers ends the issue of an even or lowered number of placement drivers.
+func (p Placement) AcceptDrivers(ctx context.Context, count uint32) error {
+	_, err := placement(ctx, p, "accept drivers", pdpb.PlacementClient.AcceptDrivers, &pdpb.AcceptDriversRequest{Count: count})
+	return err
+}
+
 // ListTransactions lists the open transactions of each shard.
 func (p Placement) ListTransactions(ctx context.Context) (*pdpb.ListTransactionsResponse, error) {
 	return placement(ctx, p, "list transactions", pdpb.PlacementClient.ListTransactions, &pdpb.ListTransactionsRequest{})

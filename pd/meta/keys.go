@@ -39,6 +39,8 @@ const (
 	stopGrantKey = root + "stop-grant"
 	// routers that have not announced their stop
 	routersKey = root + "routers"
+	// how many placement drivers there should be
+	driversKey = root + "drivers"
 	// directory id -> store id
 	directoryPrefix = root + "directories/"
 	// The election's keys, one per candidate, under the candidate's lease.

@@ -47,6 +47,17 @@ func (t *Term) WriteRouters(ctx context.Context, all []Router) error {
 	return t.writeJSON(ctx, routersKey, all)
 }
 
+// ReadDriverCount returns how many placement drivers there should be; zero if it was never written.
+func (t *Term) ReadDriverCount(ctx context.Context) (n int, err error) {
+	err = t.readJSON(ctx, driversKey, &n)
+	return n, err
+}
+
+// WriteDriverCount replaces the number.
+func (t *Term) WriteDriverCount(ctx context.Context, n int) error {
+	return t.writeJSON(ctx, driversKey, n)
+}
+
 // readJSON leaves v unchanged if the key does not exist.
 func (t *Term) readJSON(ctx context.Context, key string, v any) error {
 	resp, err := t.etcd.Get(ctx, key)

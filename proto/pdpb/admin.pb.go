@@ -2484,6 +2484,87 @@ func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
+type AcceptDriversRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The intended number. It must be the present one.
+	Count         uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptDriversRequest) Reset() {
+	*x = AcceptDriversRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptDriversRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptDriversRequest) ProtoMessage() {}
+
+func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptDriversRequest.ProtoReflect.Descriptor instead.
+func (*AcceptDriversRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *AcceptDriversRequest) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type AcceptDriversResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptDriversResponse) Reset() {
+	*x = AcceptDriversResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptDriversResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptDriversResponse) ProtoMessage() {}
+
+func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptDriversResponse.ProtoReflect.Descriptor instead.
+func (*AcceptDriversResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+}
+
 type ListTransactionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2492,7 +2573,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2504,7 +2585,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2517,7 +2598,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 type ListTransactionsResponse struct {
@@ -2532,7 +2613,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +2625,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +2638,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
@@ -2600,7 +2681,7 @@ type ShardTransactions struct {
 
 func (x *ShardTransactions) Reset() {
 	*x = ShardTransactions{}
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2612,7 +2693,7 @@ func (x *ShardTransactions) String() string {
 func (*ShardTransactions) ProtoMessage() {}
 
 func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2625,7 +2706,7 @@ func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
 func (*ShardTransactions) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ShardTransactions) GetShard() uint64 {
@@ -2875,7 +2956,10 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x13ReleaseStopResponse\")\n" +
 	"\x13ForgetRouterRequest\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\"\x16\n" +
-	"\x14ForgetRouterResponse\"\x19\n" +
+	"\x14ForgetRouterResponse\",\n" +
+	"\x14AcceptDriversRequest\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\x17\n" +
+	"\x15AcceptDriversResponse\"\x19\n" +
 	"\x17ListTransactionsRequest\"t\n" +
 	"\x18ListTransactionsResponse\x128\n" +
 	"\x06shards\x18\x01 \x03(\v2 .miruvor.pd.v1.ShardTransactionsR\x06shards\x12\x1e\n" +
@@ -2908,8 +2992,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xeb\n" +
-	"\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xc7\v\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -2928,7 +3011,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"RaiseLevel\x12 .miruvor.pd.v1.RaiseLevelRequest\x1a!.miruvor.pd.v1.RaiseLevelResponse\x12N\n" +
 	"\tGrantStop\x12\x1f.miruvor.pd.v1.GrantStopRequest\x1a .miruvor.pd.v1.GrantStopResponse\x12T\n" +
 	"\vReleaseStop\x12!.miruvor.pd.v1.ReleaseStopRequest\x1a\".miruvor.pd.v1.ReleaseStopResponse\x12W\n" +
-	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12c\n" +
+	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12Z\n" +
+	"\rAcceptDrivers\x12#.miruvor.pd.v1.AcceptDriversRequest\x1a$.miruvor.pd.v1.AcceptDriversResponse\x12c\n" +
 	"\x10ListTransactions\x12&.miruvor.pd.v1.ListTransactionsRequest\x1a'.miruvor.pd.v1.ListTransactionsResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
@@ -2944,7 +3028,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
@@ -2988,16 +3072,18 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*ReleaseStopResponse)(nil),      // 39: miruvor.pd.v1.ReleaseStopResponse
 	(*ForgetRouterRequest)(nil),      // 40: miruvor.pd.v1.ForgetRouterRequest
 	(*ForgetRouterResponse)(nil),     // 41: miruvor.pd.v1.ForgetRouterResponse
-	(*ListTransactionsRequest)(nil),  // 42: miruvor.pd.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 43: miruvor.pd.v1.ListTransactionsResponse
-	(*ShardTransactions)(nil),        // 44: miruvor.pd.v1.ShardTransactions
-	nil,                              // 45: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                              // 46: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                              // 47: miruvor.pd.v1.Steering.PausedEntry
+	(*AcceptDriversRequest)(nil),     // 42: miruvor.pd.v1.AcceptDriversRequest
+	(*AcceptDriversResponse)(nil),    // 43: miruvor.pd.v1.AcceptDriversResponse
+	(*ListTransactionsRequest)(nil),  // 44: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 45: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 46: miruvor.pd.v1.ShardTransactions
+	nil,                              // 47: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 48: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 49: miruvor.pd.v1.Steering.PausedEntry
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	45, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	47, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	12, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	12, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
@@ -3014,10 +3100,10 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	26, // 15: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	27, // 16: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	30, // 17: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	46, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	47, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	48, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	49, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	15, // 20: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	44, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	46, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
 	2,  // 22: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
 	4,  // 23: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
 	6,  // 24: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
@@ -3033,25 +3119,27 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	36, // 34: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
 	38, // 35: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
 	40, // 36: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	42, // 37: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 38: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 39: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 40: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 41: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 42: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 43: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 44: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 45: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 46: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 47: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 48: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 49: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 50: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 51: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 52: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	43, // 53: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	38, // [38:54] is the sub-list for method output_type
-	22, // [22:38] is the sub-list for method input_type
+	42, // 37: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	44, // 38: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 39: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 40: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 41: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 42: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 43: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 44: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 45: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 46: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 47: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 48: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 49: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 50: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 51: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 52: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 53: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	43, // 54: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	45, // 55: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	39, // [39:56] is the sub-list for method output_type
+	22, // [22:39] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -3068,7 +3156,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

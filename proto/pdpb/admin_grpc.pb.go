@@ -36,6 +36,7 @@ const (
 	Placement_GrantStop_FullMethodName        = "/miruvor.pd.v1.Placement/GrantStop"
 	Placement_ReleaseStop_FullMethodName      = "/miruvor.pd.v1.Placement/ReleaseStop"
 	Placement_ForgetRouter_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetRouter"
+	Placement_AcceptDrivers_FullMethodName    = "/miruvor.pd.v1.Placement/AcceptDrivers"
 	Placement_ListTransactions_FullMethodName = "/miruvor.pd.v1.Placement/ListTransactions"
 )
 
@@ -75,6 +76,8 @@ type PlacementClient interface {
 	ReleaseStop(ctx context.Context, in *ReleaseStopRequest, opts ...grpc.CallOption) (*ReleaseStopResponse, error)
 	// Stop reporting the routers at an address that left without stopping.
 	ForgetRouter(ctx context.Context, in *ForgetRouterRequest, opts ...grpc.CallOption) (*ForgetRouterResponse, error)
+	// Stop reporting that the number of placement drivers is even, or lower than it was.
+	AcceptDrivers(ctx context.Context, in *AcceptDriversRequest, opts ...grpc.CallOption) (*AcceptDriversResponse, error)
 	// The open transactions of each shard, and how often requests meet their locks.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
 }
@@ -237,6 +240,16 @@ func (c *placementClient) ForgetRouter(ctx context.Context, in *ForgetRouterRequ
 	return out, nil
 }
 
+func (c *placementClient) AcceptDrivers(ctx context.Context, in *AcceptDriversRequest, opts ...grpc.CallOption) (*AcceptDriversResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptDriversResponse)
+	err := c.cc.Invoke(ctx, Placement_AcceptDrivers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTransactionsResponse)
@@ -283,6 +296,8 @@ type PlacementServer interface {
 	ReleaseStop(context.Context, *ReleaseStopRequest) (*ReleaseStopResponse, error)
 	// Stop reporting the routers at an address that left without stopping.
 	ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error)
+	// Stop reporting that the number of placement drivers is even, or lower than it was.
+	AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error)
 	// The open transactions of each shard, and how often requests meet their locks.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
 	mustEmbedUnimplementedPlacementServer()
@@ -339,6 +354,9 @@ func (UnimplementedPlacementServer) ReleaseStop(context.Context, *ReleaseStopReq
 }
 func (UnimplementedPlacementServer) ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForgetRouter not implemented")
+}
+func (UnimplementedPlacementServer) AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptDrivers not implemented")
 }
 func (UnimplementedPlacementServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
@@ -634,6 +652,24 @@ func _Placement_ForgetRouter_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_AcceptDrivers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptDriversRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).AcceptDrivers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_AcceptDrivers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).AcceptDrivers(ctx, req.(*AcceptDriversRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTransactionsRequest)
 	if err := dec(in); err != nil {
@@ -718,6 +754,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ForgetRouter",
 			Handler:    _Placement_ForgetRouter_Handler,
+		},
+		{
+			MethodName: "AcceptDrivers",
+			Handler:    _Placement_AcceptDrivers_Handler,
 		},
 		{
 			MethodName: "ListTransactions",

@@ -198,6 +198,11 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	// this timeout to the failover. It is half of etcd's default, and five heartbeats.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
+	// etcd judges a change of members by the state of its peer connections. That stays "inactive" if a
+	// dial to a peer's former IP address fails after the streams are up, and etcd then removes a
+	// member and refuses its replacement for ever. Config.checkGrowth asks the members instead.
+	conf.StrictReconfigCheck = false
+
 	conf.LogLevel = "warn"
 	conf.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.New(log))
 

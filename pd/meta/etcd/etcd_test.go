@@ -102,8 +102,7 @@ func TestARemovedMemberReportsItsRemoval(t *testing.T) {
 	}
 }
 
-// remove removes the named member. etcd refuses that until its members have
-// been connected for 5 s, and while it elects a leader. A response may be lost.
+// remove removes the named member. etcd refuses that while it elects a leader, and a response may be lost.
 func remove(ctx context.Context, t *testing.T, c *clientv3.Client, name string) {
 	t.Helper()
 	list, err := c.MemberList(ctx, clientv3.WithSerializable())

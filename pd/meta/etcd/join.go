@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,7 +18,7 @@ import (
 )
 
 const (
-	// joinTimeout bounds the join, aliveTimeout the probe of the member to be replaced.
+	// joinTimeout bounds the join, aliveTimeout the probe of a member.
 	joinTimeout  = 25 * time.Second
 	aliveTimeout = 5 * time.Second
 )
@@ -43,27 +45,27 @@ func (c Config) join(ctx context.Context) (members []member, err error) {
 		return nil, fmt.Errorf("ask %s for the members of the cluster: %w; name the etcd client addresses of placement drivers that run with --join",
 			strings.Join(c.Join, ","), err)
 	}
-	all, added := list.Members, false
+	all := list.Members
 	for _, m := range list.Members {
 		if at := wildcardURL(m); at != "" && m.Name != c.Name {
 			return nil, fmt.Errorf("%s advertises the wildcard address %s: restart it with --advertise-addr, then start this one", m.Name, at)
 		}
 	}
-	for _, m := range list.Members {
-		switch {
-		case isAdded(m, self):
-			added = true
-		case m.Name == c.Name:
-			all, err = c.replace(ctx, client, m)
-			if err != nil {
-				return nil, err
-			}
-		}
+	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
+	// A replacement is always safe: a majority without the former member has just listed the members.
+	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.Name == c.Name }); i >= 0 {
+		all, err = c.remove(ctx, client, all[i])
+	} else if !added {
+		err = c.checkGrowth(ctx, all)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if !added {
 		all, err = c.add(ctx, client, self)
 		if err != nil {
-			return nil, fmt.Errorf("add %s at %s to the cluster: %w", c.Name, self, err)
+			return nil, fmt.Errorf("add %s at %s to the cluster: %w; see miructl cluster health, and if the others run, "+
+				"restart them one at a time and start this one again", c.Name, self, err)
 		}
 	}
 	for _, m := range all {
@@ -86,7 +88,61 @@ func isAdded(m *etcdserverpb.Member, url string) bool {
 	return m.Name == "" && slices.Contains(m.PeerURLs, url)
 }
 
-// add makes the new member known. etcd refuses that until its members have been
+// remove removes the member of the same name, unless it is running.
+func (c Config) remove(ctx context.Context, client *clientv3.Client, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
+	for _, url := range old.ClientURLs {
+		ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
+		_, err := client.Status(ctx, url)
+		cancel()
+		if err == nil {
+			return nil, fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, url)
+		}
+	}
+	resp, err := client.MemberRemove(ctx, old.ID)
+	if err != nil {
+		return nil, fmt.Errorf("remove the former %s from the cluster: %w", c.Name, err)
+	}
+	return resp.Members, nil
+}
+
+// checkGrowth fails if the quorum would depend on a member that has not started yet. Only an odd
+// number of members needs a larger majority afterwards, and a single member has no other way to grow.
+func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member) error {
+	if len(members)%2 == 0 || len(members) == 1 {
+		return nil
+	}
+	absent := make([]string, len(members))
+	var probes sync.WaitGroup
+	for i, m := range members {
+		probes.Go(func() {
+			if !c.serves(ctx, m) {
+				absent[i] = cmp.Or(m.Name, "one that has never started")
+			}
+		})
+	}
+	probes.Wait()
+	absent = slices.DeleteFunc(absent, func(name string) bool { return name == "" })
+	if running := len(members) - len(absent); running <= (len(members)+1)/2 {
+		return fmt.Errorf("only %d of %d placement drivers answer, too few to add another: first start %s, or replace it under the same --name",
+			running, len(members), strings.Join(absent, " and "))
+	}
+	return nil
+}
+
+// serves reports whether a member answers a request that needs the quorum.
+func (c Config) serves(ctx context.Context, m *etcdserverpb.Member) bool {
+	client, err := Dial(m.ClientURLs, c.TLS, c.Log)
+	if err != nil {
+		return false
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
+	defer cancel()
+	_, err = client.MemberList(ctx)
+	return err == nil
+}
+
+// add makes the new member known. Members of older releases refuse that until they have been
 // connected for 5 s.
 func (c Config) add(ctx context.Context, client *clientv3.Client, self string) ([]*etcdserverpb.Member, error) {
 	again := time.NewTicker(500 * time.Millisecond)
@@ -130,23 +186,6 @@ func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self s
 		}
 		<-again.C
 	}
-}
-
-// replace removes the member of the same name, unless it is running.
-func (c Config) replace(ctx context.Context, client *clientv3.Client, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
-	for _, url := range old.ClientURLs {
-		ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
-		_, err := client.Status(ctx, url)
-		cancel()
-		if err == nil {
-			return nil, fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, url)
-		}
-	}
-	resp, err := client.MemberRemove(ctx, old.ID)
-	if err != nil {
-		return nil, fmt.Errorf("remove the former %s from the cluster: %w", c.Name, err)
-	}
-	return resp.Members, nil
 }
 
 // isNew reports whether the directory never belonged to a member.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -31,7 +32,7 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e), newForgetRouter(e))
+	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e), newForgetRouter(e), newAcceptDrivers(e))
 }
 
 func newForgetRouter(e *env) *cobra.Command {
@@ -45,6 +46,26 @@ func newForgetRouter(e *env) *cobra.Command {
 					return e.explain(err)
 				}
 				return e.showStatement(cmd, "router "+args[0]+" is forgotten until it reports again")
+			})
+		},
+	}
+}
+
+func newAcceptDrivers(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "accept-drivers NUMBER",
+		Short: "End the health issue of a number of placement drivers that is even, or lower than it was",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			count, err := strconv.ParseUint(args[0], 10, 32)
+			if err != nil {
+				return misuse{fmt.Errorf("%q is no number: give the number of placement drivers that the cluster should have", args[0])}
+			}
+			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+				if err := pd.Placement().AcceptDrivers(ctx, uint32(count)); err != nil {
+					return e.explain(err)
+				}
+				return e.showStatement(cmd, "the cluster now expects "+plural.Of(count, "placement driver"))
 			})
 		},
 	}

@@ -1,0 +1,129 @@
+package pd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// etcd forgets a removed member, so a replacement that fails halfway would leave a smaller cluster
+// that looks complete. The leader therefore stores how many drivers there should be. The number
+// rises with each larger odd number of members; only an administrator lowers it, or makes it even.
+
+// driverCount caches the stored number. The coordinator writes it.
+type driverCount struct{ latest atomic.Pointer[countOfTerm] }
+
+type countOfTerm struct {
+	term *term
+	n    int
+}
+
+// of returns the number that a term has read, or zero.
+func (d *driverCount) of(t *term) int {
+	if latest := d.latest.Load(); latest != nil && latest.term == t {
+		return latest.n
+	}
+	return 0
+}
+
+// update reads the number once in a term, and raises it if the members have become more.
+func (d *driverCount) update(t *term, members int) error {
+	n := d.of(t)
+	if n == 0 {
+		var err error
+		if n, err = t.metaTerm.ReadDriverCount(t.ctx); err != nil {
+			return err
+		}
+	}
+	if members > n && members%2 == 1 {
+		return d.write(t, members)
+	}
+	d.latest.Store(&countOfTerm{t, max(n, 1)})
+	return nil
+}
+
+func (d *driverCount) write(t *term, n int) error {
+	if err := t.metaTerm.WriteDriverCount(t.ctx, n); err != nil {
+		d.latest.Store(nil) // the outcome is unknown
+		return err
+	}
+	d.latest.Store(&countOfTerm{t, n})
+	return nil
+}
+
+// watchDrivers keeps the number current while this driver leads.
+func (s *Server) watchDrivers(ctx context.Context) error {
+	for tick := time.Tick(250 * time.Millisecond); s.member.Load() != nil; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return nil
+		}
+		if t := s.leading(); t != nil {
+			// The next tick repeats a failure, and the coordinator logs the troubles of etcd.
+			_ = t.runOnCoordinator(ctx, func(*coordinator) error { return s.drivers.update(t, len(s.member.Load().Members())) })
+		}
+	}
+	return nil
+}
+
+// AcceptDrivers implements pdpb.PlacementServer.
+func (a *admin) AcceptDrivers(ctx context.Context, req *pdpb.AcceptDriversRequest) (*pdpb.AcceptDriversResponse, error) {
+	s := a.service.server
+	return &pdpb.AcceptDriversResponse{}, a.do(ctx, func(c *coordinator) error {
+		member := s.member.Load()
+		if member == nil {
+			return meta.Refuse("with an external etcd, any number of placement drivers is healthy")
+		}
+		members := len(member.Members())
+		if int(req.Count) != members {
+			return meta.Refuse("the number of placement drivers is %d, not %d: add or remove them first (docs/operations/placement-driver.md)", members, req.Count)
+		}
+		return s.drivers.write(c.term, members)
+	})
+}
+
+// findDrivers finds placement drivers that do not run or are no members any more: the loss of another
+// one may leave the rest without a quorum.
+func (s *Server) findDrivers() (issues []cluster.Issue) {
+	e := s.election.Load()
+	if s.member.Load() == nil || e == nil {
+		return nil
+	}
+	all := s.member.Load().Members()
+	for _, name := range all {
+		if !slices.ContainsFunc(e.All, func(c meta.Candidate) bool { return c.Name == name }) {
+			issues = append(issues, cluster.Issue{
+				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", cmp.Or(name, "(not started yet)"), len(e.All), len(all)),
+				Todo: "start it again, or a new one in its place (miruvor-pd --join)",
+			})
+		}
+	}
+	return append(issues, driverCountIssues(len(all), s.drivers.of(s.leading()))...)
+}
+
+// driverCountIssues compares the number of members with the expected one, which is zero if unknown.
+func driverCountIssues(members, expected int) []cluster.Issue {
+	var what string
+	switch {
+	case expected == 0 || members == expected:
+		return nil
+	case members < expected:
+		what = fmt.Sprintf("the number of placement drivers has fallen from %d to %d", expected, members)
+	case members%2 == 0:
+		what = fmt.Sprintf("the number of placement drivers is even: %d tolerate no more failures than %d", members, members-1)
+	default:
+		return nil
+	}
+	return []cluster.Issue{{
+		What: what,
+		Todo: fmt.Sprintf("start a new one (miruvor-pd --join), or if this is intended, `miructl cluster accept-drivers %d`", members),
+	}}
+}
