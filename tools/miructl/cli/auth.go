@@ -132,8 +132,7 @@ it on the machine of the placement driver.`,
 			e.credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
 			cmd.SetContext(pdclient.OnBehalfOf(cmd.Context(), tlsconfig.NodeName, "reset-admin"))
 			err = e.editWithSecret(cmd, view, func(p *pdpb.AccessPolicy) error {
-				u := ensureUser(p, access.FirstAdministrator)
-				u.Disabled, u.Roles, u.Passwords = false, union(u.Roles, access.RoleAdmin), []*pdpb.Secret{secret}
+				access.ResetAdministrator(p, secret)
 				return nil
 			})
 			if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
@@ -145,11 +144,4 @@ it on the machine of the placement driver.`,
 	}
 	password.addFlags(cmd)
 	return cmd
-}
-
-func ensureUser(p *pdpb.AccessPolicy, name string) *pdpb.User {
-	if access.Find(p.Users, name) == nil {
-		p.Users = append(p.Users, &pdpb.User{Name: name})
-	}
-	return access.Find(p.Users, name)
 }

@@ -26,12 +26,21 @@ func (n *newPassword) addFlags(cmd *cobra.Command) {
 }
 
 // hash returns the hash, which is all that the cluster gets. It adds a generated password to view.
-func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (_ *pdpb.Secret, err error) {
-	var password string
+func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (*pdpb.Secret, error) {
+	password, err := n.read(cmd)
+	if err != nil {
+		return nil, err
+	}
+	if n.generate {
+		view.Secret = password
+	}
+	return access.HashPassword(password, access.Iterations)
+}
+
+func (n *newPassword) read(cmd *cobra.Command) (password string, err error) {
 	switch {
 	case n.generate:
 		password = rand.Text()
-		view.Secret = password
 	case n.file == "-":
 		in, stop := interruptible(cmd.Context(), cmd.InOrStdin())
 		defer stop()
@@ -42,12 +51,12 @@ func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (_ *pdpb.Secre
 		password, err = askTwice(cmd)
 	}
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	if password != strings.TrimSpace(password) {
 		warnf(cmd, "the new password begins or ends with a space, which counts as part of it")
 	}
-	return access.HashPassword(password, access.Iterations)
+	return password, nil
 }
 
 func askTwice(cmd *cobra.Command) (string, error) {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 func newPlayground() *cobra.Command {
 	var c playground.Config
 	var total input.Memory
+	var password newPassword
 	cmd := &cobra.Command{
 		Use:   "playground",
 		Short: "Run a whole cluster on this machine",
@@ -36,6 +38,11 @@ that does. Processes started that way are stopped with the rest.`,
 				return fmt.Errorf("find the directory of the binaries: %w", err)
 			}
 			c.BinDir = filepath.Dir(self)
+			if password.file != "" {
+				if c.AdminPassword, err = password.read(cmd); err != nil {
+					return fmt.Errorf("--admin-password-file: %w", err)
+				}
+			}
 			if !c.Ephemeral && !cmd.Flags().Changed("data-dir") {
 				c.DataDir = usableDataDir(c.DataDir)
 			}
@@ -46,21 +53,29 @@ that does. Processes started that way are stopped with the rest.`,
 			return runPlayground(cmd.Context(), c)
 		},
 	}
+	addPlaygroundFlags(cmd, &c)
+	cmd.Flags().Var(&total, "memory", "memory of all processes together, such as 2GiB or 50% (default enough for 1GiB per store, or what is available)")
+	cmd.Flags().StringVar(&password.file, "admin-password-file", "", "enable authentication, and give the user admin the password in this `file`, - for standard input")
+	cmd.MarkFlagsMutuallyExclusive("admin-password-file", "no-password")
+	return cmd
+}
+
+func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	flags := cmd.Flags()
 	flags.IntVar(&c.Stores, "stores", 3, "storage nodes")
 	flags.IntVar(&c.Shards, "shards", 16, "shards of a new cluster, at most 1024 for every three stores")
 	flags.StringVar(&c.RaftLog, "raft-log", "memory", "where the stores of a new cluster keep their Raft logs: memory or disk")
 	flags.BoolVar(&c.ReadsLease, "reads-lease", false, "enable lease reads in a new cluster")
-	flags.Var(&total, "memory", "memory of all processes together, such as 2GiB or 50% (default enough for 1GiB per store, or what is available)")
 	flags.StringVar(&c.DataDir, "data-dir", filepath.Join("data", "playground"), "`directory` of the data and logs")
 	flags.IntVar(&c.PortBase, "port-base", 7400, "the router's port; all other ports are relative to it")
+	flags.TextVar(&c.Listen, "listen", netip.MustParseAddr("127.0.0.1"), "IP `address` of the ports for gRPC, Redis and HTTP; 0.0.0.0 for all")
+	flags.BoolVar(&c.NoPassword, "no-password", false, "let everyone who reaches --listen read, write and administer everything")
 	flags.BoolVar(&c.Ephemeral, "ephemeral", false, "use a temporary directory and free ports, remove all at the end")
 	flags.StringVar(&c.ReadyFile, "ready-file", "", "write addresses and pids to this `file` (JSON) when ready")
 	flags.StringArrayVar(&c.StoreFlags, "store-flag", nil, "further `flag` for each store, such as --feed-retain=1m; repeatable")
 	flags.StringArrayVar(&c.RouterFlags, "router-flag", nil, "further `flag` for the router, such as --max-watches=10000; repeatable")
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "data-dir")
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "port-base")
-	return cmd
 }
 
 // runPlayground stops gracefully when ctx ends, which the first signal does,

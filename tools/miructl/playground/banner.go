@@ -2,6 +2,7 @@ package playground
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,6 +36,12 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  data               %s (%s)", p.plan.dir, data)
 	p.say("  Raft logs          %s", filepath.Dir(p.plan.stores[0].raftLogDir))
 	p.say("  logs               %s\n", p.plan.logDir())
+	if p.config.Listen.IsUnspecified() {
+		p.say("Other machines reach the ports for gRPC, Redis and HTTP too, without encryption.")
+	}
+	if p.config.AdminPassword != "" {
+		p.say("Log in as admin: add --user admin to miructl and curl, and --user admin --askpass to redis-cli.")
+	}
 	p.say("Try, in another terminal:\n")
 	p.say("  %s kv get hello\n      world", ctl)
 	p.say("  %s kv scan --prefix fruit/", ctl)
@@ -43,7 +50,7 @@ func (p *Playground) banner(took time.Duration) {
 			p.say("      %s\t%s", first.key, first.value)
 		}
 	}
-	p.say("  redis-cli -p %s get hello\n      \"world\"", port(p.plan.redis()))
+	p.say("  redis-cli %s get hello\n      \"world\"", p.redisFlags())
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.http())
 	p.say("  %s cluster status", ctl)
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
@@ -71,6 +78,13 @@ func (p *Playground) ctl() string {
 		return path
 	}
 	return path + " --endpoints " + p.plan.router.addr
+}
+
+func (p *Playground) redisFlags() string {
+	if host, _, _ := net.SplitHostPort(p.plan.redis()); host != loopback {
+		return "-h " + host + " -p " + port(p.plan.redis())
+	}
+	return "-p " + port(p.plan.redis())
 }
 
 func port(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }

@@ -3,6 +3,7 @@ package playground
 import (
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"time"
@@ -31,6 +32,13 @@ type Config struct {
 	DataDir string
 	// PortBase moves all ports together. Default 7400, the router's.
 	PortBase int
+	// Listen is the IP address of the router's ports for clients. Default 127.0.0.1. All other ports
+	// stay on loopback. Any other address needs AdminPassword or NoPassword.
+	Listen netip.Addr
+	// AdminPassword, if not empty, becomes the password of the user admin, and enables authentication.
+	AdminPassword string
+	// NoPassword accepts that other machines reach an open cluster.
+	NoPassword bool
 	// Ephemeral takes free ports and removes the data at the end.
 	Ephemeral bool
 	// ReadyFile is written when the cluster is ready, removed at the end.
@@ -46,6 +54,7 @@ type Config struct {
 }
 
 const (
+	loopback        = "127.0.0.1"
 	defaultPortBase = 7400
 	maxStores       = 40
 	maxShards       = 4096
@@ -67,6 +76,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.PortBase == 0 {
 		c.PortBase = defaultPortBase
+	}
+	if !c.Listen.IsValid() {
+		c.Listen = netip.MustParseAddr(loopback)
 	}
 	if c.RaftLog == "" {
 		c.RaftLog = "memory"
@@ -93,6 +105,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("--raft-log %s: choose memory or disk", c.RaftLog)
 	case c.Memory < c.minMemory():
 		return fmt.Errorf("--memory %v: give at least %v, or fewer --stores", c.Memory, c.minMemory())
+	case !c.Listen.IsLoopback() && c.AdminPassword == "" && !c.NoPassword:
+		return fmt.Errorf("--listen %v lets other machines read, write and administer everything: add --admin-password-file, or accept this with --no-password", c.Listen)
 	case c.PortBase < 1024 || c.PortBase > 65535-1000:
 		return fmt.Errorf("--port-base %d: choose 1024 to %d, the ports up to %d above it are used", c.PortBase, 65535-1000, 200+10*maxStores+1)
 	}

@@ -51,7 +51,7 @@ func (p *ports) allocate(offset int) string {
 	if p.base == 0 {
 		port, p.free = p.free[0], p.free[1:]
 	}
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	return net.JoinHostPort(loopback, strconv.Itoa(port))
 }
 
 func newPlan(c Config, dir, raftLogs string) (plan, error) {
@@ -84,12 +84,33 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 		made.stores = append(made.stores, store)
 	}
 
-	addrs = []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)}
-	made.router = made.node(c, "router", "router", "miruvor-router", addrs,
-		"--addr="+addrs[0], "--redis-addr="+addrs[1], "--redis-allow-flush", "--http-addr="+addrs[2], "--admin-actions",
-		"--http-hosts=localhost", "--metrics-addr="+addrs[3], "--pd="+made.pd.addr, c.memoryFlag(memory.MinRouter))
-	made.router.spec.Args = append(made.router.spec.Args, c.RouterFlags...)
+	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)})
 	return made, nil
+}
+
+// routerNode moves the three ports for clients to Config.Listen. For a wildcard, the node keeps the
+// loopback addresses, under which this machine reaches it.
+func (p plan) routerNode(c Config, addrs []string) node {
+	var bound []string
+	for i, addr := range addrs[:3] {
+		bound = append(bound, net.JoinHostPort(c.Listen.String(), port(addr)))
+		if !c.Listen.IsUnspecified() {
+			addrs[i] = bound[i]
+		}
+	}
+	n := p.node(c, "router", "router", "miruvor-router", addrs,
+		"--addr="+bound[0], "--advertise-addr="+addrs[0], "--redis-addr="+bound[1], "--redis-allow-flush", "--http-addr="+bound[2], "--admin-actions",
+		"--metrics-addr="+addrs[3], "--pd="+p.pd.addr, c.memoryFlag(memory.MinRouter))
+	if c.AdminPassword == "" {
+		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
+	}
+	if c.NoPassword {
+		// A browser that comes through a container's published port has no loopback address.
+		host, _, _ := net.SplitHostPort(n.addr)
+		n.spec.Args = append(n.spec.Args, "--console-hosts=localhost,"+host)
+	}
+	n.spec.Args = append(n.spec.Args, c.RouterFlags...)
+	return n
 }
 
 // node completes a process: where it logs, and the pid file that also marks it

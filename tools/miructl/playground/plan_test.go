@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,20 @@ func TestPortsFollowThePortBase(t *testing.T) {
 		if got := strings.Join(all, " | "); got != want {
 			t.Errorf("base %d: %s, want %s", base, got, want)
 		}
+	}
+}
+
+func TestOnlyTheClientsPortsLeaveLoopback(t *testing.T) {
+	var got []string
+	for _, n := range planOf(t, Config{Listen: netip.IPv4Unspecified(), NoPassword: true}).nodes() {
+		for _, arg := range n.spec.Args {
+			if strings.Contains(arg, "0.0.0.0") {
+				got = append(got, n.spec.Name+" "+arg)
+			}
+		}
+	}
+	if want := []string{"router --addr=0.0.0.0:7400", "router --redis-addr=0.0.0.0:7401", "router --http-addr=0.0.0.0:7402"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -85,10 +100,11 @@ func TestProcessesShareTheCores(t *testing.T) {
 
 func TestConfigIsBounded(t *testing.T) {
 	for want, c := range map[string]Config{
-		"--stores":    {Stores: maxStores + 1},
-		"--shards":    {Shards: -1},
-		"--port-base": {PortBase: 80},
-		"--raft-log":  {RaftLog: "tape"},
+		"--stores":      {Stores: maxStores + 1},
+		"--shards":      {Shards: -1},
+		"--port-base":   {PortBase: 80},
+		"--raft-log":    {RaftLog: "tape"},
+		"--no-password": {Listen: netip.IPv4Unspecified()},
 	} {
 		if err := c.withDefaults().validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v", c, err)

@@ -39,7 +39,7 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	if err := p.await(ctx, func() (bool, stage) { return everyShardLed(ctx, pd) }); err != nil {
 		return err
 	}
-	if err := p.awaitFirstKeys(ctx); err != nil {
+	if err := p.awaitFirstKeys(p.asAdministrator(ctx)); err != nil {
 		return err
 	}
 	err = p.await(ctx, func() (bool, stage) {
@@ -74,6 +74,9 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 		if err := p.await(ctx, func() (bool, stage) { return registered(ctx, pd, s) }); err != nil {
 			return err
 		}
+	}
+	if err := p.protect(ctx, pd); err != nil {
+		return err
 	}
 	return p.start(p.plan.router)
 }
