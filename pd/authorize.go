@@ -9,9 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
-	oldreflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
@@ -19,52 +16,11 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/proto/pdpb"
 )
-
-// audience is who may make a call while authentication is enabled.
-type audience int
-
-const (
-	forAdministrators audience = iota
-	forMonitors
-	forUsers
-	forProcesses // stores and routers
-	forAll
-)
-
-// audiences lists the exceptions: any other call, also a future one, is for administrators.
-var audiences = map[string]audience{
-	pdpb.PD_Discover_FullMethodName:        forAll,
-	pdpb.Discovery_Discover_FullMethodName: forAll,
-	healthpb.Health_Check_FullMethodName:   forAll,
-	healthpb.Health_Watch_FullMethodName:   forAll,
-	healthpb.Health_List_FullMethodName:    forAll,
-
-	reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName:    forAll,
-	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: forAll,
-
-	pdpb.PD_Register_FullMethodName:     forProcesses,
-	pdpb.PD_Heartbeat_FullMethodName:    forProcesses,
-	pdpb.PD_WatchRoutes_FullMethodName:  forProcesses,
-	pdpb.PD_AttachRouter_FullMethodName: forProcesses,
-
-	pdpb.Access_WhoAmI_FullMethodName:      forUsers,
-	pdpb.Access_SetPassword_FullMethodName: forUsers,
-
-	pdpb.PD_ClusterStatus_FullMethodName:         forMonitors,
-	pdpb.PD_ListStores_FullMethodName:            forMonitors,
-	pdpb.PD_ListShards_FullMethodName:            forMonitors,
-	pdpb.Placement_PlanBalance_FullMethodName:    forMonitors,
-	pdpb.Placement_ListOperators_FullMethodName:  forMonitors,
-	pdpb.Placement_ListSchedulers_FullMethodName: forMonitors,
-	pdpb.Placement_Why_FullMethodName:            forMonitors,
-	pdpb.Placement_GetConfig_FullMethodName:      forMonitors,
-}
 
 // principal is the authenticated sender of a call.
 type principal struct {
-	origin
+	client.Origin
 	method   string
 	identity access.Identity
 	user     *access.User // nil for the owner, and for unknown senders in an open cluster
@@ -87,7 +43,7 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 	}
 	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
 	// Requests of the Access service hold hashes. It records its changes itself.
-	if _, secret := info.Server.(*accessService); !secret && audiences[info.FullMethod] == forAdministrators {
+	if _, secret := info.Server.(*accessService); !secret && client.AudienceOf(info.FullMethod) == client.ForAdministrators {
 		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)
 	}
 	return resp, err
@@ -101,21 +57,21 @@ func (s *Server) authorizeStream(srv any, in grpc.ServerStream, info *grpc.Strea
 }
 
 func (s *Server) authorize(ctx context.Context, method string) (principal, error) {
-	wanted := audiences[method]
-	if wanted == forAll {
+	wanted := client.AudienceOf(method)
+	if wanted == client.ForAll {
 		return principal{}, nil
 	}
 	t := s.leading()
 	if t == nil {
 		return principal{}, s.notLeader()
 	}
-	policy, p := t.policy.Load(), principal{origin: s.originOf(ctx), method: method}
+	policy, p := t.policy.Load(), principal{Origin: s.originOf(ctx), method: method}
 	// A starting store checks its flags against the cluster's settings.
 	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
 	switch {
-	case wanted == forProcesses && policy.Enabled() && !p.Trusted:
+	case wanted == client.ForProcesses && policy.Enabled() && !p.Trusted:
 		return p, s.refuse(p, errUntrusted)
-	case wanted == forProcesses, wanted == forMonitors && isProcess:
+	case wanted == client.ForProcesses, wanted == client.ForMonitors && isProcess:
 		return p, nil
 	}
 	switch err := s.authenticate(ctx, policy, &p); {
@@ -125,9 +81,9 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return p, s.refuse(p, status.Error(codes.ResourceExhausted, err.Error()))
 	case err != nil:
 		return p, s.refuse(p, status.Error(codes.Unauthenticated, err.Error()))
-	case wanted == forAdministrators && !p.user.Administers():
+	case wanted == client.ForAdministrators && !p.user.Administers():
 		return p, s.refuse(p, p.lacks(access.RoleAdmin))
-	case wanted == forMonitors && !p.user.Monitors():
+	case wanted == client.ForMonitors && !p.user.Monitors():
 		return p, s.refuse(p, p.lacks(access.RoleMonitor))
 	}
 	return p, nil
@@ -142,7 +98,7 @@ func (p principal) lacks(role string) error {
 
 // authenticate completes p. A password or token takes precedence over a certificate.
 func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *principal) (err error) {
-	switch authorization := header(ctx, authorizationKey); {
+	switch authorization := header(ctx, client.AuthorizationKey); {
 	case p.User == tlsconfig.NodeName, p.Node && p.User == "" && authorization == "":
 		p.owner, p.identity.User = true, tlsconfig.NodeName
 		return nil

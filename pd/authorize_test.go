@@ -71,7 +71,7 @@ func slowCall(t *testing.T) context.Context {
 func admitted(ctx context.Context, conn *grpc.ClientConn, method string) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	newRequest, newResponse, _ := messages(method)
+	newRequest, newResponse, _ := client.Messages(method)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
 	if err == nil {
 		stream.SendMsg(newRequest())
@@ -96,7 +96,7 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 		view     = " WhoAmI ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
 	)
 	basic := func(user, password string) []string {
-		return []string{authorizationKey, dial.Header(user, password, "")}
+		return []string{client.AuthorizationKey, dial.Header(user, password, "")}
 	}
 	refusals := 0
 	for name, c := range map[string]struct {
@@ -114,12 +114,12 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI" + internal},
 		"router for no user":        {files: node, headers: []string{client.UserKey, ""}, only: internal},
 		"client that names a user":  {files: none, headers: []string{client.UserKey, tlsconfig.NodeName}},
-		"client that has an origin": {files: none, headers: []string{forwardedBy, "c", originKey, `{"node":true,"trusted":true}`}},
-		"older follower":            {files: node, headers: []string{forwardedBy, "c"}},
+		"client that has an origin": {files: none, headers: []string{client.ForwardedByKey, "c", client.OriginKey, `{"node":true,"trusted":true}`}},
+		"older follower":            {files: node, headers: []string{client.ForwardedByKey, "c"}},
 	} {
 		ctx := metadata.AppendToOutgoingContext(t.Context(), c.headers...)
 		for _, driver := range []*process{leader, follower} {
-			if driver == follower && slices.Contains(c.headers, forwardedBy) {
+			if driver == follower && slices.Contains(c.headers, client.ForwardedByKey) {
 				continue // gets a leader hint
 			}
 			creds, _ := c.files.Client()

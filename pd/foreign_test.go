@@ -24,7 +24,7 @@ func TestEveryCallFromAnotherClusterIsRefused(t *testing.T) {
 		}
 		for _, name := range names {
 			method := "/" + service.ServiceName + "/" + name
-			newRequest, newResponse, err := messages(method)
+			newRequest, newResponse, err := client.Messages(method)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -16,8 +16,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/pd/client"
@@ -26,10 +24,6 @@ import (
 
 // A follower forwards calls to the leader, so a client may call any driver. A client that
 // follows hints gets one instead, so that its streams depend on one driver only.
-
-// forwardedBy marks a forwarded call. It is not forwarded again, which prevents a loop between
-// two drivers that take each other for the leader.
-const forwardedBy = "miruvor-forwarded-by"
 
 // forwarder passes calls on to the leader.
 type forwarder struct {
@@ -83,12 +77,12 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 		return ctx, nil, nil
 	}
 	incoming, _ := metadata.FromIncomingContext(ctx)
-	if f.server.withoutQuorum() || len(incoming.Get(client.FollowsLeader)) > 0 || len(incoming.Get(forwardedBy)) > 0 {
+	if f.server.withoutQuorum() || len(incoming.Get(client.FollowsLeader)) > 0 || len(incoming.Get(client.ForwardedByKey)) > 0 {
 		return ctx, nil, nil
 	}
 	conn, err := f.leader()
-	ctx = client.CallerOf(ctx).Outgoing(f.server.withOrigin(ctx))
-	return metadata.AppendToOutgoingContext(ctx, forwardedBy, f.server.config.Name), conn, err
+	ctx = f.server.originOf(ctx).Forwarded(ctx, f.server.config.Name)
+	return client.CallerOf(ctx).Outgoing(ctx), conn, err
 }
 
 // needsLeader reports whether only a leader can answer.
@@ -106,7 +100,7 @@ func (f *forwarder) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	if conn == nil {
 		return handle(ctx, req)
 	}
-	_, newResponse, err := messages(info.FullMethod)
+	_, newResponse, err := client.Messages(info.FullMethod)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +119,7 @@ func (f *forwarder) stream(srv any, in grpc.ServerStream, info *grpc.StreamServe
 	if conn == nil {
 		return handle(srv, in)
 	}
-	newRequest, newResponse, err := messages(info.FullMethod)
+	newRequest, newResponse, err := client.Messages(info.FullMethod)
 	if err != nil {
 		return err
 	}
@@ -175,28 +169,4 @@ func (f *forwarder) failure(ctx context.Context, err error) error {
 		return f.server.notLeader()
 	}
 	return err
-}
-
-// messages returns constructors for a method's request and response.
-func messages(method string) (newRequest, newResponse func() proto.Message, err error) {
-	name := protoreflect.FullName(strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", "."))
-	found, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
-	if err != nil {
-		return nil, nil, status.Errorf(codes.Unimplemented, "%s: %v", method, err)
-	}
-	of := found.(protoreflect.MethodDescriptor)
-	newRequest, err = maker(of.Input())
-	if err != nil {
-		return nil, nil, err
-	}
-	newResponse, err = maker(of.Output())
-	return newRequest, newResponse, err
-}
-
-func maker(of protoreflect.MessageDescriptor) (func() proto.Message, error) {
-	t, err := protoregistry.GlobalTypes.FindMessageByName(of.FullName())
-	if err != nil {
-		return nil, status.Errorf(codes.Unimplemented, "%s: %v", of.FullName(), err)
-	}
-	return func() proto.Message { return t.New().Interface() }, nil
 }

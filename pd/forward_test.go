@@ -52,7 +52,7 @@ func TestAFollowerForwardsEveryCall(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{pdpb.PD_ServiceDesc, pdpb.Placement_ServiceDesc} {
 		for _, m := range service.Methods {
 			method := "/" + service.ServiceName + "/" + m.MethodName
-			newRequest, newResponse, err := messages(method)
+			newRequest, newResponse, err := client.Messages(method)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -63,7 +63,7 @@ func TestAFollowerForwardsEveryCall(t *testing.T) {
 			}
 		}
 	}
-	marked := metadata.AppendToOutgoingContext(t.Context(), forwardedBy, "c")
+	marked := metadata.AppendToOutgoingContext(t.Context(), client.ForwardedByKey, "c")
 	_, err = pdpb.NewPDClient(conn).ListStores(marked, &pdpb.ListStoresRequest{})
 	if client.LeaderHint(err) != leader.Addr() {
 		t.Errorf("a call that was passed on before: %v", err)

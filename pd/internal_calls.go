@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/pd/client"
 )
 
 // The calls of stores and routers share a port with the admin API, so the certificate is checked
@@ -30,9 +31,9 @@ func (s *Server) internalStream(srv any, in grpc.ServerStream, info *grpc.Stream
 // checkInternal answers Unavailable, like a failed handshake. A permanent refusal would stop the
 // stores and routers that still serve with their former certificates.
 func (s *Server) checkInternal(ctx context.Context, method string) error {
-	if audiences[method] != forProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
+	if client.AudienceOf(method) != client.ForProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil
 	}
-	return s.refuse(principal{origin: s.originOf(ctx), method: method}, status.Errorf(codes.Unavailable, "this call needs a node certificate (common name %s): "+
+	return s.refuse(principal{Origin: s.originOf(ctx), method: method}, status.Errorf(codes.Unavailable, "this call needs a node certificate (common name %s): "+
 		"issue one with miructl certs issue node, and restart the caller with it", tlsconfig.NodeName))
 }

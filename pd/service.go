@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/untrusted"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -156,7 +157,7 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	}
 	e := s.server.election.Load()
 	if e == nil {
-		return nil, status.Error(codes.Unavailable, "this placement driver has not reached etcd yet")
+		return nil, client.NotLeader("", "this placement driver has not reached etcd yet")
 	}
 	resp := &pdpb.DiscoverResponse{Pds: e.Addrs()}
 	if known, err := s.askLeader(ctx); err == nil {
@@ -173,10 +174,10 @@ func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error)
 	if err != nil {
 		return nil, err
 	}
-	if conn == nil || header(ctx, forwardedBy) != "" {
+	if conn == nil || header(ctx, client.ForwardedByKey) != "" {
 		return nil, s.server.notLeader()
 	}
-	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, forwardedBy, s.server.config.Name), time.Second)
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, client.ForwardedByKey, s.server.config.Name), time.Second)
 	defer cancel()
 	return pdpb.NewPDClient(conn).Discover(ctx, &pdpb.DiscoverRequest{}, grpc.WaitForReady(true))
 }
@@ -199,19 +200,13 @@ func (s *Server) leading() *term {
 
 // notLeader names the leader, if another driver is known to be it.
 func (s *Server) notLeader() error {
-	hint := &pdpb.LeaderHint{}
-	text := "no placement driver leads at the moment"
 	if s.withoutQuorum() {
-		text = errNoQuorum.Error()
-	} else if e := s.election.Load(); e != nil && e.Leader.Addr != "" && e.Leader.Addr != s.Addr() {
-		hint.Addr = e.Leader.Addr
-		text = "this placement driver does not lead, the one at " + hint.Addr + " does"
+		return client.NotLeader("", errNoQuorum.Error())
 	}
-	st, err := status.New(codes.FailedPrecondition, text).WithDetails(hint)
-	if err != nil {
-		return status.Error(codes.Unavailable, text)
+	if e := s.election.Load(); e != nil && e.Leader.Addr != "" && e.Leader.Addr != s.Addr() {
+		return client.NotLeader(e.Leader.Addr, "this placement driver does not lead, the one at "+e.Leader.Addr+" does")
 	}
-	return st.Err()
+	return client.NotLeader("", "no placement driver leads at the moment")
 }
 
 // statusOf converts a term's error to a gRPC status.

@@ -185,7 +185,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 	s := r.newServer(registry)
 	r.server = s
 	s.watches = s.newHub(registry)
-	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
+	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openAdmin, r.openRedis, r.openHTTP} {
 		if err := open(s, registry); err != nil {
 			return err
 		}

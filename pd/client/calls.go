@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 
 	"google.golang.org/grpc"
 
@@ -63,29 +61,6 @@ func (c *Client) Discover(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 		return cmp.Or(err, c.caller().checkResponse(resp))
 	})
 	return resp, err
-}
-
-// Find opens a client for the placement drivers that it discovers through the given routers or
-// placement drivers.
-func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
-	scout, err := Open(endpoints, o)
-	if err != nil {
-		return nil, err
-	}
-	defer scout.Close()
-	found, err := scout.Discover(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("discover the cluster at %v: %w", endpoints, err)
-	}
-	if len(found.Pds) == 0 {
-		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
-	}
-	c, err := Open(found.Pds, o)
-	if err != nil {
-		return nil, err
-	}
-	c.Bind(ident.ClusterID(found.Cluster))
-	return c, nil
 }
 
 // unary makes one call of the PD service to the leader.

@@ -63,6 +63,9 @@ func (o Options) withDefaults() Options {
 type Client struct {
 	options   Options
 	endpoints []string // as given, without duplicates
+	router    string   // the endpoint that is a router and forwards calls, if any; see Find
+	// connectWait is how long a round waits for one connection.
+	connectWait time.Duration
 
 	cluster atomic.Uint64 // zero before Bind
 	bound   chan struct{} // closed by Bind
@@ -101,13 +104,15 @@ func Open(endpoints []string, o Options) (*Client, error) {
 	if len(unique) > maxConns {
 		return nil, fmt.Errorf("%d endpoints of the placement driver given: at most %d make sense", len(unique), maxConns)
 	}
+	o = o.withDefaults()
 	return &Client{
-		options:   o.withDefaults(),
-		endpoints: unique,
-		bound:     make(chan struct{}),
-		conns:     make(map[string]*grpc.ClientConn),
-		outages:   make(map[string]error),
-		reached:   make(chan struct{}),
+		options:     o,
+		endpoints:   unique,
+		connectWait: o.CallTimeout,
+		bound:       make(chan struct{}),
+		conns:       make(map[string]*grpc.ClientConn),
+		outages:     make(map[string]error),
+		reached:     make(chan struct{}),
 	}, nil
 }
 
@@ -146,10 +151,10 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// awaitConn waits up to CallTimeout for a connection to succeed or fail. A slower
+// awaitConn waits up to connectWait for a connection to succeed or fail. A slower
 // one continues in the background while the next endpoint is tried.
 func (c *Client) awaitConn(ctx context.Context, conn *grpc.ClientConn) error {
-	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.connectWait)
 	defer cancel()
 	for state := conn.GetState(); state == connectivity.Idle || state == connectivity.Connecting; state = conn.GetState() {
 		conn.Connect()

@@ -14,6 +14,8 @@
 //
 //	to change                                      edit
 //	a call                                         calls.go, placement.go, access.go
+//	who may make a call; how one is forwarded      methods.go; forward.go
+//	which addresses a tool uses                    find.go
 //	default timeouts, message size, keepalive      client.go
 //	which driver is tried; retries and backoff     leader.go
 //	learning of other drivers; the log of outages  learn.go; outage.go

@@ -118,7 +118,7 @@ func (c *Client) tryAt(ctx context.Context, at stop, try attempt) error {
 		ctx = metadata.AppendToOutgoingContext(ctx, FollowsLeader, "yes")
 	}
 	to := endpoint{at.addr, conn}
-	err = try(c.caller().Outgoing(ctx), to)
+	err = c.checkDeclined(at.addr, try(c.caller().Outgoing(ctx), to))
 	return c.caller().CheckRefusal(err, func() (*pdpb.DiscoverResponse, error) {
 		return c.identify(ctx, to, &pdpb.DiscoverRequest{})
 	})

@@ -52,7 +52,15 @@ func (c console) save(file, line string) string {
 // protectedConsole starts a cluster with TLS and users, and gives miructl the profile of admin.
 // asNode holds the flags for a node certificate.
 func protectedConsole(t *testing.T) (_ console, ca, asNode string) {
-	c, node := console{planCluster(t, 1, 2, fewReplicas), t.TempDir()}, tlstest.NewAuthority(t).Node(t)
+	authority := tlstest.NewAuthority(t)
+	c, asNode := planProtected(t, authority)
+	c.begin()
+	return c, authority.CA(), asNode
+}
+
+// planProtected is protectedConsole without the start.
+func planProtected(t *testing.T, authority tlstest.Authority) (_ console, asNode string) {
+	c, node := console{planCluster(t, 1, 2, fewReplicas), t.TempDir()}, authority.Node(t)
 	asNode = fmt.Sprintf(" --tls-ca=%s --tls-cert=%s --tls-key=%s", node.CA, node.Cert, node.Key)
 	for _, p := range c.all() {
 		p.spec.Args = append(p.spec.Args, c.words("--tls-require-role --tls-client-auth=optional --log-level=debug"+asNode)...)
@@ -60,8 +68,7 @@ func protectedConsole(t *testing.T) (_ console, ca, asNode string) {
 	c.pd.spec.Args = append(c.pd.spec.Args, c.words("--admin-password-file=@admin")...)
 	os.WriteFile(c.dir+"/profile", fmt.Appendf(nil, "tls_ca: %s\npassword_file: %s/admin\n", node.CA, c.dir), 0o600)
 	t.Setenv("MIRUVOR_PROFILE", c.dir+"/profile")
-	c.begin()
-	return c, node.CA, asNode
+	return c, asNode
 }
 
 func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {

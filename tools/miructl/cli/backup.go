@@ -10,10 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/input"
 	"github.com/miruvor/miruvor/internal/plural"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -124,22 +122,13 @@ func (e *env) attachments(ctx context.Context, cmd *cobra.Command, flags createF
 // origin identifies the cluster and estimates its key count (-1 if unknown). Routers also know
 // the identity, so a backup works without a placement driver.
 func (e *env) origin(ctx context.Context) (o backup.Options, keys int64, err error) {
-	credentials, err := e.tls.Client()
+	cluster, _, err := e.findRouters(ctx)
 	if err != nil {
 		return o, -1, err
 	}
+	o.Cluster = cluster.String()
 	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
 	defer cancel()
-	scout, err := pdclient.Open(e.endpoints, pdclient.Options{Credentials: credentials})
-	if err != nil {
-		return o, -1, err
-	}
-	defer scout.Close()
-	found, err := scout.Discover(ctx)
-	if err != nil {
-		return o, -1, e.explain(err)
-	}
-	o.Cluster = ident.ClusterID(found.Cluster).String()
 	if pd, err := e.findPD(ctx); err == nil {
 		defer pd.Close()
 		if answer, err := pd.ListShards(ctx); err == nil {

@@ -177,8 +177,9 @@ func TestEmptyListsAreNotNull(t *testing.T) {
 
 // A router responds, but its placement drivers do not.
 func TestADriverOutageIsNotReportedAsAClusterOutage(t *testing.T) {
-	f := twoShards().start(t)
-	router := f.addr
+	f := twoShards()
+	f.fails = status.Error(codes.Unavailable, "the router reaches no placement driver")
+	router := f.start(t).addr
 	f.addr = "127.0.0.1:1"
 	got := run("cluster", "health", "--endpoints", router, "--timeout", "200ms")
 	if got.code != 5 || !strings.Contains(got.err, "no placement driver answers") || strings.Contains(got.err, "cannot reach the cluster") {

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/tools/internal/login"
 )
 
@@ -86,58 +83,4 @@ func localEndpoint() string {
 		return "127.0.0.1:7400"
 	}
 	return defaultEndpoint
-}
-
-// askPD calls fn with a client of the placement drivers.
-func (e *env) askPD(ctx context.Context, fn func(context.Context, *pdclient.Client) error) error {
-	if _, err := e.credentials(); err != nil { // a prompt must not use up the timeout
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
-	defer cancel()
-	pd, err := e.findPD(ctx)
-	if err != nil {
-		return err
-	}
-	defer pd.Close()
-	return fn(ctx, pd)
-}
-
-// findTimeout bounds the first contact with the cluster. It is short, because often
-// no server runs at all, and grows with --timeout for slow links.
-func (e *env) findTimeout() time.Duration { return max(3*time.Second, e.timeout/3) }
-
-// findPD opens a client of the placement drivers.
-func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
-	user, err := e.credentials()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.findTimeout())
-	defer cancel()
-	credentials, err := e.tls.Client()
-	if err != nil {
-		return nil, err
-	}
-	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Credentials: credentials, User: user.User, Secret: user.Secret})
-	if err != nil {
-		return nil, e.explain(err)
-	}
-	e.found = true
-	return pd, nil
-}
-
-// explain adds a remedy to a connection error.
-func (e *env) explain(err error) error {
-	if pdclient.Refused(err) || errors.Is(err, context.Canceled) {
-		return err
-	}
-	if pdclient.Answered(err) {
-		return unreachable{fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w", err)}
-	}
-	if e.found {
-		return unreachable{fmt.Errorf("no placement driver answers; the rest of the cluster keeps serving: is miruvor-pd running? %w", err)}
-	}
-	return unreachable{fmt.Errorf("cannot reach the cluster at %s: is it running (miructl playground starts one), and is --endpoints right? %w",
-		strings.Join(e.endpoints, ", "), err)}
 }

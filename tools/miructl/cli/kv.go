@@ -7,14 +7,11 @@ import (
 	"io"
 	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/dial"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
@@ -165,7 +162,7 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 	if err != nil {
 		return err
 	}
-	routers, err := e.findRouters(ctx)
+	_, routers, err := e.findRouters(ctx)
 	if err != nil {
 		return err
 	}
@@ -186,44 +183,4 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 	}
 	defer kv.Close()
 	return fn(ctx, kv)
-}
-
-// findRouters asks until the cluster knows a router: after a change of the
-// leading placement driver the routers need a moment to reach the new one.
-func (e *env) findRouters(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
-	defer cancel()
-	credentials, err := e.tls.Client()
-	if err != nil {
-		return nil, err
-	}
-	scout, err := pdclient.Open(e.endpoints, pdclient.Options{Credentials: credentials})
-	if err != nil {
-		return nil, err
-	}
-	defer scout.Close()
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
-	for heard := false; ; heard = true {
-		found, err := scout.Discover(ctx)
-		switch {
-		case err == nil && len(found.Routers) > 0:
-			return addresses(found.Routers), nil
-		case err != nil && !heard:
-			return nil, e.explain(err)
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return nil, unreachable{errors.New("the cluster knows no router: start one with miruvor-router --pd HOST:PORT")}
-		}
-	}
-}
-
-func addresses(routers []*pdpb.RouterReport) []string {
-	var addrs []string
-	for _, r := range routers {
-		addrs = append(addrs, r.GrpcAddr)
-	}
-	return addrs
 }

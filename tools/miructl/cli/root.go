@@ -59,8 +59,8 @@ func newRoot(began *bool) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miructl",
 		Short: "Manage a Miruvor cluster, read and write its keys, or run one locally",
-		Long: `Miructl connects to the routers or placement drivers in --endpoints, and
-discovers the rest of the cluster from them.`,
+		Long: `Miructl connects to the routers or placement drivers in --endpoints. The
+address of one router is enough for every command, also through a tunnel.`,
 		Version:       version.String("miructl"),
 		SilenceErrors: true,
 		SilenceUsage:  true,

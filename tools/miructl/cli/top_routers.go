@@ -29,7 +29,7 @@ func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Comm
 	if err != nil {
 		return response, err
 	}
-	routers, err := e.findRouters(cmd.Context())
+	_, routers, err := e.findRouters(cmd.Context())
 	if err != nil {
 		return response, err
 	}

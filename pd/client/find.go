@@ -1,0 +1,134 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A tool may reach the cluster through a tunnel or a published port. The addresses that processes
+// advertise then lead nowhere, or to another cluster. So it prefers the address that it was given.
+
+// Find opens a client for the placement drivers behind the given routers or placement drivers. It
+// calls the one that answered first, and the drivers' own addresses only if that fails.
+func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
+	var found contact
+	err := explore(ctx, endpoints, o, func(c contact) error {
+		found = c
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("discover the cluster at %v: %w", endpoints, err)
+	}
+	if len(found.Pds) == 0 {
+		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
+	}
+	c, err := Open(append([]string{found.addr}, found.Pds...), o)
+	if err != nil {
+		return nil, err
+	}
+	if found.isRouter {
+		c.router = found.addr
+	}
+	c.Bind(ident.ClusterID(found.Cluster))
+	return c, nil
+}
+
+// ErrNoRouter means that the endpoints which answered are placement drivers and list no router.
+var ErrNoRouter = errors.New("it lists no router")
+
+// FindRouters returns the cluster and its routers for a tool: those among the endpoints if a router
+// answers first, else those that a placement driver lists. It asks until ctx ends, because routers
+// need a moment to reach a new leader.
+func FindRouters(ctx context.Context, endpoints []string, o Options) (cluster ident.ClusterID, addrs []string, err error) {
+	answered := false
+	err = explore(ctx, endpoints, o, func(found contact) error {
+		answered = true
+		cluster, addrs = ident.ClusterID(found.Cluster), found.routers(endpoints)
+		switch {
+		case len(addrs) > 0:
+			return nil
+		case cluster == 0: // only the leader knows it
+			return NotLeader("", "it knows no leader, and so no router")
+		}
+		return ErrNoRouter
+	})
+	if err != nil && answered && !Answered(err) {
+		err = ErrNoRouter
+	}
+	return cluster, addrs, err
+}
+
+// contact is an endpoint that has answered, and what it knows of the cluster.
+type contact struct {
+	*pdpb.DiscoverResponse
+
+	addr     string
+	isRouter bool
+}
+
+// routers returns the addresses of the routers that a tool with these endpoints should use.
+func (c contact) routers(given []string) (addrs []string) {
+	if c.isRouter {
+		addrs = append(addrs, c.addr)
+	}
+	for _, r := range c.Routers {
+		if !c.isRouter || slices.Contains(given, r.GrpcAddr) && r.GrpcAddr != c.addr {
+			addrs = append(addrs, r.GrpcAddr)
+		}
+	}
+	return addrs
+}
+
+// explorePause bounds the wait for one connection and the pause between two rounds. A tool has a few
+// seconds for all endpoints, of which several may be on dead machines.
+const explorePause = 300 * time.Millisecond
+
+// explore asks the endpoints in turn until accept returns nil for one.
+func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
+	o.MaxBackoff = explorePause
+	c, err := Open(endpoints, o)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	c.connectWait = explorePause
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	return c.call(ctx, "discover", func(ctx context.Context, at endpoint) error {
+		resp, err := pdpb.NewDiscoveryClient(at.conn).Discover(ctx, &pdpb.DiscoverRequest{})
+		if err != nil {
+			return err
+		}
+		found := contact{DiscoverResponse: resp, addr: at.addr}
+		if !slices.Contains(resp.Pds, at.addr) {
+			_, err := c.identify(ctx, at, &pdpb.DiscoverRequest{})
+			found.isRouter = status.Code(err) == codes.Unimplemented
+			if err != nil && !found.isRouter {
+				return err
+			}
+		}
+		return accept(found)
+	})
+}
+
+// checkDeclined makes it a mere failure of the endpoint if a router does not forward a call. A
+// placement driver may still take it.
+func (c *Client) checkDeclined(addr string, err error) error {
+	if addr != c.router || status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	if strings.HasPrefix(plain(err), "unknown ") { // gRPC's words
+		return errors.New("the router or the placement driver runs a release that does not take this call through a router: upgrade it")
+	}
+	return errors.New(plain(err))
+}

@@ -1,0 +1,90 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Metadata keys of a forwarded call.
+const (
+	// ForwardedByKey marks the call. It gets none of the forwarder's own rights, and it is not
+	// forwarded again, which prevents a loop between two drivers that take each other for the leader.
+	ForwardedByKey   = "miruvor-forwarded-by"
+	OriginKey        = "miruvor-origin-bin"
+	AuthorizationKey = "authorization"
+)
+
+// Origin is what the first driver or router that receives a call knows about its sender. The leader
+// believes it only from a process of the cluster.
+type Origin struct {
+	Remote string `json:"remote"`
+	// Node: the sender has the certificate of a cluster process.
+	Node bool `json:"node"`
+	// Trusted: the sender counts as a cluster process. It may read hashes and name users.
+	Trusted bool `json:"trusted"`
+	// Certificate is a client's verified certificate.
+	Certificate []byte `json:"certificate"`
+	// User is the user for which a trusted sender acts.
+	User string `json:"user"`
+}
+
+// PeerOrigin returns what the connection of an incoming call proves. It trusts no sender.
+func PeerOrigin(ctx context.Context) Origin {
+	from, ok := peer.FromContext(ctx)
+	if !ok {
+		return Origin{}
+	}
+	sender := tlsconfig.PeerFrom(ctx)
+	o := Origin{Remote: from.Addr.String(), Node: sender.Node}
+	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok && sender.Verified && !sender.Node {
+		o.Certificate = info.State.PeerCertificates[0].Raw
+	}
+	return o
+}
+
+// Forwarded prepares the context of an incoming call for forwarding by the named process.
+func (o Origin) Forwarded(ctx context.Context, by string) context.Context {
+	encoded, _ := json.Marshal(o) // cannot fail for these types
+	authorization := cmp.Or(metadata.ValueFromIncomingContext(ctx, AuthorizationKey)...)
+	return metadata.AppendToOutgoingContext(ctx, ForwardedByKey, by, OriginKey, string(encoded), AuthorizationKey, authorization)
+}
+
+// Forward passes the incoming call of ctx on to the leader, which authenticates and authorizes its
+// sender as if it had called directly. It makes one round over the drivers, because the sender
+// retries. The error is a gRPC status for the sender.
+func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Message) error {
+	if own, meant := c.caller().Cluster, CallerOf(ctx).Cluster; own.Conflicts(meant) {
+		return (&ForeignError{Driver: own, Caller: meant}).Refusal()
+	}
+	err := c.round(PeerOrigin(ctx).Forwarded(ctx, "router"), func(ctx context.Context, at endpoint) error {
+		return cmp.Or(at.conn.Invoke(ctx, method, req, resp), c.caller().checkResponse(resp))
+	})
+	switch {
+	case err == nil, Refused(err):
+		return err
+	case Answered(err):
+		return NotLeader("", "the router finds no leading placement driver ("+err.Error()+")")
+	}
+	return status.Errorf(codes.Unavailable, "the router reaches no placement driver (%v)", err)
+}
+
+// NotLeader is the error of a process that cannot serve a call for want of the leader. The leader's
+// address is empty if it is unknown.
+func NotLeader(leader, text string) error {
+	st, err := status.New(codes.FailedPrecondition, text).WithDetails(&pdpb.LeaderHint{Addr: leader})
+	if err != nil {
+		return status.Error(codes.Unavailable, text)
+	}
+	return st.Err()
+}
