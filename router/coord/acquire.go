@@ -11,13 +11,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// ErrHeld is the error of TryLock if another claim has the key.
+// ErrHeld is the error of TryLock if another claim has the key, or if a fair mutex has a waiter.
 var ErrHeld = errors.New("coord: the key is held")
 
 var errNoKey = errors.New("coord: the key is empty: name one")
-
-// cleanupTimeout bounds the removal of a key after the caller's context has ended.
-const cleanupTimeout = time.Second
 
 // contender tries to create a key with a value that no other claim has. It makes one claim at most.
 type contender struct {
@@ -28,28 +25,18 @@ type contender struct {
 	seen uint64
 }
 
-// acquire makes an exclusive claim. Without wait it returns ErrHeld instead of waiting.
-func acquire(ctx context.Context, kv *client.Client, key string, owner []byte, o Options, wait bool) (*Claim, error) {
-	o = o.withDefaults()
-	if err := o.validate(); err != nil {
-		return nil, err
-	}
-	if key == "" {
-		return nil, errNoKey
-	}
+// contend makes an exclusive claim. Without wait it returns ErrHeld instead of waiting.
+func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o Options, wait bool) (*Claim, error) {
 	c := &contender{claim: &Claim{kv: kv, key: []byte(key), options: o, owner: owner}}
 	err := c.try(ctx)
 	for wait && (errors.Is(err, ErrHeld) || mayPass(err)) {
 		err = c.waitAndTry(ctx, err)
 	}
-	if err == nil {
-		return c.claim, nil
-	}
-	c.withdraw(ctx)
-	if errors.Is(err, ErrHeld) {
+	if err != nil {
+		c.withdraw(ctx)
 		return nil, err
 	}
-	return nil, fmt.Errorf("coord: claim %q: %w", key, err)
+	return c.claim, nil
 }
 
 // waitAndTry makes the attempt after one that failed with last.
@@ -61,7 +48,8 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 		return c.try(ctx)
 	}
 	// One watch serves all attempts. It begins with the state, so it cannot miss a release.
-	for removal, err := range removals(ctx, c.claim.kv, c.claim.key) {
+	holder := awaited{kv: c.claim.kv, key: c.claim.key, ttl: c.claim.options.TTL}
+	for removal, err := range holder.removals(ctx) {
 		if err != nil {
 			return err
 		}

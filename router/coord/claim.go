@@ -101,19 +101,38 @@ func (c *Claim) Held() client.Comparison {
 	return client.Compare(c.key, client.IfValue(c.owner))
 }
 
-// Release ends the claim and then removes its key, unless that belongs to a successor. After an
+// Release ends the claim and then removes its key, unless that belongs to a successor. It goes on for
+// up to a second after ctx has ended, so it can be deferred with the context of the work. After an
 // error the key expires by itself. Release may be called again, and on a lost claim.
 func (c *Claim) Release(ctx context.Context) error {
+	ctx, cancel := forCleanup(ctx)
+	defer cancel()
 	c.end(ErrReleased)
 	select {
 	case <-c.stopped:
 	case <-ctx.Done():
-		return fmt.Errorf("coord: release %q: %w", c.key, ctx.Err())
+		return fmt.Errorf("coord: release %q: %w", c.key, context.Cause(ctx))
 	}
 	if _, err := c.kv.Delete(ctx, c.key, c.ifOwn()); err != nil {
-		return fmt.Errorf("coord: release %q: %w", c.key, err)
+		return fmt.Errorf("coord: release %q: %w", c.key, errors.Join(err, context.Cause(ctx)))
 	}
 	return nil
+}
+
+// cleanupTimeout bounds the removal of a key after the caller's context has ended.
+const cleanupTimeout = time.Second
+
+// forCleanup returns a context that lasts cleanupTimeout longer than ctx, counted from now at the earliest.
+func forCleanup(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		pause(longer, cleanupTimeout)
+		cancel(ctx.Err())
+	})
+	return longer, func() {
+		stop()
+		cancel(nil)
+	}
 }
 
 func (c *Claim) ifOwn() client.WriteOption {

@@ -13,8 +13,11 @@
 // starts. A process that is paused cannot stop in time: protect shared resources with
 // [Claim.Fence] or [Claim.Held].
 //
+// The waiters of [NewFairMutex] form a queue, with one more key each.
+//
 // Waiting uses [client.Client.Watch], which needs feature level 5. docs/guides/coordination.md
 // describes the behaviour in failures.
 //
-// A claim runs one goroutine until it ends. Of Miruvor, the package imports only the client.
+// A claim runs one goroutine until it ends, and so do a waiter and [Members]. Of Miruvor, the package
+// imports only the client.
 package coord

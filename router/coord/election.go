@@ -36,7 +36,7 @@ func NewElection(kv *client.Client, key string, o Options) *Election {
 // Campaign waits until this process leads, also through outages, or until ctx ends. The process
 // leads while the claim lasts, and resigns with [Claim.Release].
 func (e *Election) Campaign(ctx context.Context, value string) (*Claim, error) {
-	return acquire(ctx, e.kv, e.key, []byte(rand.Text()+" "+value), e.options, true)
+	return NewMutex(e.kv, e.key, e.options).acquire(ctx, rand.Text()+" "+value, true)
 }
 
 // Leader reads the present leader. One that has died is named until its key expires.
@@ -49,16 +49,32 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 }
 
 // Observe yields the present leader and then each change, until ctx ends. Between two leaders it
-// may yield the zero value. It outlasts outages, and may skip a term that has ended before the
-// watch has caught up with it. An error ends the iteration.
+// may yield the zero value. It outlasts outages in silence, and may skip a term that has ended before
+// the watch has caught up with it. An error ends the iteration.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
-	return func(yield func(Leader, error) bool) {
+	return valuesOf(e.views(ctx, false))
+}
+
+// Follow is [Election.Observe] for a process that must know when it is cut off. It also yields a view
+// when an outage begins, and when it is over.
+func (e *Election) Follow(ctx context.Context) iter.Seq2[View[Leader], error] {
+	return e.views(ctx, true)
+}
+
+func (e *Election) views(ctx context.Context, reportOutages bool) iter.Seq2[View[Leader], error] {
+	return func(yield func(View[Leader], error) bool) {
 		if e.key == "" { // that would watch all keys
-			yield(Leader{}, errNoKey)
+			yield(View[Leader]{}, errNoKey)
 			return
 		}
-		for state, err := range states(ctx, e.kv, client.Watch{Key: []byte(e.key)}) {
-			if !yield(leaderOf(state[e.key]), err) {
+		var m mirror
+		for event, err := range events(ctx, e.kv, client.Watch{Key: []byte(e.key), ReportOutages: reportOutages}) {
+			if err != nil {
+				yield(View[Leader]{}, err)
+				return
+			}
+			changed := m.apply(event)
+			if changed && !yield(View[Leader]{Value: leaderOf(m.values[e.key]), Stale: m.stale}, nil) {
 				return
 			}
 		}

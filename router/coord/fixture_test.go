@@ -28,8 +28,8 @@ var (
 	lasting = coord.Options{TTL: time.Hour}
 )
 
-// fixture is a client of a real router with fake stores. These do not remove expired keys, so
-// tools/e2e tests takeovers by expiry.
+// fixture is a client of a real router with fake stores. These never remove an expired key, like a
+// store that has many others to remove first.
 type fixture struct {
 	*routertest.Cluster
 	t  *testing.T

@@ -1,11 +1,8 @@
 package coord
 
 import (
-	"bytes"
 	"context"
 	"iter"
-	"maps"
-	"math"
 
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -35,80 +32,31 @@ func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[cl
 	}
 }
 
-// removals yields the version of each removal of a key. If a state lacks the key, it yields the
-// highest version, because the removal may have been at any.
-func removals(ctx context.Context, kv *client.Client, key []byte) iter.Seq2[uint64, error] {
-	return func(yield func(uint64, error) bool) {
-		var ready, present bool
-		for event, err := range events(ctx, kv, client.Watch{Key: key, KeysOnly: true}) {
-			if err != nil {
-				yield(0, err)
-				return
-			}
-			switch event.Kind {
-			case client.EventReset:
-				ready, present = false, false
-			case client.EventPut:
-				present = true
-			case client.EventDelete, client.EventExpire:
-				present = false
-				if ready && !yield(event.Version, nil) {
-					return
-				}
-			case client.EventReady:
-				ready = true
-				if !present && !yield(math.MaxUint64, nil) {
-					return
-				}
-			case client.EventProgress:
-			}
-		}
-	}
+// follower passes the events of a watch to a function, on a goroutine of its own.
+type follower struct {
+	cancel context.CancelFunc
+	ended  chan struct{}
+	err    error // why the watch has ended; set before ended is closed
 }
 
-// states yields the values of the watched keys, at first and whenever they differ. A renewal
-// changes no value. Each map is the caller's; the values are shared and must not be changed.
-func states(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[map[string][]byte, error] {
-	return func(yield func(map[string][]byte, error) bool) {
-		state := map[string][]byte{}
-		var shown map[string][]byte // the state before a reset; nil if none was yielded
-		ready := false
+// follow starts a follower, which the caller must stop. handle must return when its context ends.
+func follow(ctx context.Context, kv *client.Client, w client.Watch, handle func(context.Context, client.Event)) *follower {
+	ctx, cancel := context.WithCancel(ctx)
+	f := &follower{cancel: cancel, ended: make(chan struct{})}
+	go func() {
+		defer close(f.ended)
 		for event, err := range events(ctx, kv, w) {
 			if err != nil {
-				yield(nil, err)
+				f.err = err
 				return
 			}
-			changed := false
-			switch event.Kind {
-			case client.EventReset:
-				if ready {
-					shown = state
-				}
-				state, ready = map[string][]byte{}, false
-			case client.EventReady:
-				ready = true
-				changed = shown == nil || !maps.EqualFunc(shown, state, bytes.Equal)
-			default:
-				changed = apply(state, event)
-			}
-			if ready && changed && !yield(maps.Clone(state), nil) {
-				return
-			}
+			handle(ctx, event)
 		}
-	}
+	}()
+	return f
 }
 
-// apply reports whether the event has changed the state.
-func apply(state map[string][]byte, event client.Event) bool {
-	key := string(event.Key)
-	old, present := state[key]
-	switch {
-	case event.Kind == client.EventDelete, event.Kind == client.EventExpire:
-		delete(state, key)
-		return present
-	case event.Kind == client.EventPut && !event.ValueOmitted: // or else a later event follows
-		state[key] = event.Value
-		return !present || !bytes.Equal(old, event.Value)
-	}
-	return false
+func (f *follower) stop() {
+	f.cancel()
+	<-f.ended
 }

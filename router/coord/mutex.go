@@ -3,33 +3,66 @@ package coord
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"fmt"
 
 	"github.com/miruvor/miruvor/router/client"
 )
 
 // Mutex is a lock on one key, among all processes that use that key. It is safe for concurrent
-// use: goroutines that share a Mutex exclude each other as processes do. It is not reentrant, and
-// waiters get it in no particular order.
+// use: goroutines that share a Mutex exclude each other as processes do. It is not reentrant.
 //
 // The key's value is a random ID of the holder's claim.
 type Mutex struct {
 	kv      *client.Client
 	key     string
 	options Options
+	fair    bool
 }
 
-// NewMutex names a lock. It makes no call.
+// NewMutex names a lock that uses no key but its own. At each release all waiters try, and any may
+// win, so it suits a few contenders. It makes no call.
 func NewMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o}
+}
+
+// NewFairMutex names a lock whose waiters get it in the order of their arrival. Each waiter has a key
+// with the prefix key + "/waiters/", so the user needs read and write on that too. It makes no call.
+//
+// A mutex of [NewMutex] on the same key excludes this one and shares its fencing numbers, but does not
+// wait for its turn.
+func NewFairMutex(kv *client.Client, key string, o Options) *Mutex {
+	return &Mutex{kv: kv, key: key, options: o, fair: true}
 }
 
 // Lock waits for the lock, also through outages, until ctx ends. The claim outlasts ctx: unlock
 // with [Claim.Release].
 func (m *Mutex) Lock(ctx context.Context) (*Claim, error) {
-	return acquire(ctx, m.kv, m.key, []byte(rand.Text()), m.options, true)
+	return m.acquire(ctx, rand.Text(), true)
 }
 
-// TryLock makes one attempt, and returns [ErrHeld] if the lock has a holder.
+// TryLock makes one attempt, and returns [ErrHeld] if the lock has a holder. A fair mutex also
+// returns that if it has a waiter.
 func (m *Mutex) TryLock(ctx context.Context) (*Claim, error) {
-	return acquire(ctx, m.kv, m.key, []byte(rand.Text()), m.options, false)
+	return m.acquire(ctx, rand.Text(), false)
+}
+
+// acquire claims the key with a value that no other claim has.
+func (m *Mutex) acquire(ctx context.Context, owner string, wait bool) (claim *Claim, err error) {
+	o := m.options.withDefaults()
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	if m.key == "" {
+		return nil, errNoKey
+	}
+	if m.fair {
+		claim, err = queue{kv: m.kv, lock: m.key, options: o}.acquire(ctx, []byte(owner), wait)
+	} else {
+		claim, err = contend(ctx, m.kv, m.key, []byte(owner), o, wait)
+	}
+	if err != nil && !errors.Is(err, ErrHeld) {
+		return nil, fmt.Errorf("coord: claim %q: %w", m.key, err)
+	}
+	return claim, err
 }

@@ -19,10 +19,10 @@ import (
 
 func TestHoldersTakeTurnsWithRisingFences(t *testing.T) {
 	f := open(t, client.Options{})
-	mutex := coord.NewMutex(f.kv, "lock", lasting)
+	plain, fair := coord.NewMutex(f.kv, "lock", lasting), coord.NewFairMutex(f.kv, "lock", lasting)
 	var holder atomic.Pointer[coord.Claim]
 	var group sync.WaitGroup
-	for range 4 {
+	for _, mutex := range []*coord.Mutex{plain, plain, plain, fair, fair, fair} {
 		group.Go(func() {
 			for range 10 {
 				claim, err := mutex.Lock(t.Context())
@@ -199,13 +199,59 @@ func TestAFailedAttemptRemovesTheKeyThatItMayHaveCreated(t *testing.T) {
 	}
 }
 
+func TestReleaseRemovesTheKeyAlthoughItsContextHasEnded(t *testing.T) {
+	for name, isLate := range map[string]bool{"before the call": false, "during the call": true} {
+		t.Run(name, func(t *testing.T) {
+			f := open(t, client.Options{})
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+			if !isLate {
+				cancel()
+			}
+			f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+				f.Play(nil)
+				cancel()
+				return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planted")), true
+			})
+			if err := claim.Release(ctx); err != nil || f.value("lock") != "" {
+				t.Errorf("the release ended with %v and left %q", err, f.value("lock"))
+			}
+		})
+	}
+}
+
+func TestReleaseGivesUpOnASilentStore(t *testing.T) {
+	f := open(t, client.Options{Timeout: time.Hour})
+	ctx, cancel := context.WithCancel(t.Context())
+	claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+	f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
+	cancel()
+	if err := claim.Release(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("the release ended with %v", err)
+	}
+}
+
+func TestAWaiterWinsAtTheExpiryWithoutAnEvent(t *testing.T) {
+	f := open(t, client.Options{})
+	dead, err := f.kv.Put(t.Context(), []byte("lock"), []byte("dead"), client.TTL(time.Second))
+	f.must(err)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+	if early := time.Until(dead.Expiry); early > 0 {
+		t.Errorf("safety violation: the waiter won %v before the expiry", early)
+	}
+}
+
 func TestAWaiterEndsWithItsClient(t *testing.T) {
 	f := open(t, client.Options{})
 	mutex := coord.NewMutex(f.kv, "lock", lasting)
 	f.claimed(mutex.Lock(t.Context()))
 	won, _ := f.waiter(mutex)
+	first, second := f.enqueue(t.Context(), lasting), f.enqueue(t.Context(), lasting)
 	f.kv.Close()
-	if receive(t, won) != nil {
+	if receive(t, won) != nil || receive(t, first) != nil || receive(t, second) != nil {
 		t.Error("the waiter has a claim")
 	}
 }

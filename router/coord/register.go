@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"time"
 
 	"github.com/miruvor/miruvor/router/client"
@@ -43,14 +42,14 @@ func StayRegistered(ctx context.Context, kv *client.Client, key string, value []
 		if err == nil {
 			select {
 			case <-ctx.Done():
-				return releaseLate(ctx, claim)
+				return claim.Release(ctx)
 			case <-claim.Context().Done():
 			}
 			if lost != nil {
 				lost(claim.Err())
 			}
 			if errors.Is(claim.Err(), errReplaced) {
-				err = awaitRemoval(ctx, kv, claim.key)
+				err = awaited{kv: kv, key: claim.key, ttl: claim.options.TTL}.awaitRemoval(ctx)
 			}
 		}
 		if err != nil && !mayPass(err) && ctx.Err() == nil {
@@ -60,27 +59,4 @@ func StayRegistered(ctx context.Context, kv *client.Client, key string, value []
 			return nil
 		}
 	}
-}
-
-// releaseLate releases a claim although ctx has ended.
-func releaseLate(ctx context.Context, claim *Claim) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-	return claim.Release(ctx)
-}
-
-func awaitRemoval(ctx context.Context, kv *client.Client, key []byte) error {
-	for _, err := range removals(ctx, kv, key) {
-		return err
-	}
-	return nil
-}
-
-// Members yields the keys with a prefix and their values, at first and after each change, until
-// ctx ends. Renewals are no changes. Each map is the caller's, but its values must not be modified.
-//
-// It outlasts outages, during which the last map stays the newest. While it catches up, a new value
-// above 32 bytes may show only with its renewal. An error ends the iteration.
-func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
-	return states(ctx, kv, client.Watch{Prefix: []byte(prefix)})
 }

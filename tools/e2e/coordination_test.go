@@ -22,13 +22,13 @@ func TestEndToEndALockPassesOnOnlyAfterItsHolderIsTold(t *testing.T) {
 	other := c.secondRouter()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	mutexAt := func(router *process) *coord.Mutex {
+	mutexAt := func(router *process, newMutex func(*client.Client, string, coord.Options) *coord.Mutex) *coord.Mutex {
 		kv, err := client.Open(ctx, router.addr, client.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { kv.Close() })
-		return coord.NewMutex(kv, "lock", coord.Options{TTL: 4 * time.Second, Margin: 200 * time.Millisecond})
+		return newMutex(kv, "lock", coord.Options{TTL: 4 * time.Second, Margin: 200 * time.Millisecond})
 	}
 	// takeOver waits for the lock that last has.
 	takeOver := func(mutex *coord.Mutex, last *coord.Claim) *coord.Claim {
@@ -42,7 +42,7 @@ func TestEndToEndALockPassesOnOnlyAfterItsHolderIsTold(t *testing.T) {
 		}
 		return claim
 	}
-	near, far := mutexAt(other), mutexAt(c.router)
+	near, far := mutexAt(other, coord.NewMutex), mutexAt(c.router, coord.NewFairMutex)
 
 	first := takeOver(near, nil)
 	c.killLeader()

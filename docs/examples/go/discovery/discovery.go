@@ -20,12 +20,16 @@ func serve(ctx context.Context, kv *client.Client, prefix, address string) error
 
 // follow prints the addresses of all instances, at first and after each change.
 func follow(ctx context.Context, kv *client.Client, prefix string) error {
-	for members, err := range coord.Members(ctx, kv, prefix) {
+	for members, err := range coord.FollowMembers(ctx, kv, prefix) {
 		if err != nil {
 			return err
 		}
+		if members.Stale != nil {
+			log.Print("the list may be out of date: ", members.Stale)
+			continue
+		}
 		var addresses []string
-		for _, address := range members {
+		for _, address := range members.Value {
 			addresses = append(addresses, string(address))
 		}
 		slices.Sort(addresses)

@@ -21,7 +21,7 @@ func campaign(ctx context.Context, election *coord.Election, candidate string) e
 		case <-claim.Context().Done():
 			log.Print("no longer leading: ", claim.Err())
 		case <-ctx.Done():
-			return claim.Release(context.WithoutCancel(ctx))
+			return claim.Release(ctx)
 		}
 	}
 }

@@ -1,0 +1,85 @@
+package coord
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// pausePerMember spaces the maps of Members. Copying a member takes about 0.1 µs, and a map is copied
+// twice, so a stream of changes costs a tenth of a core in copies. With 10,000 members the pause is 20 ms.
+const pausePerMember = 2 * time.Microsecond
+
+// Members yields the keys with a prefix and their values, at first and after changes, until ctx ends.
+// Each map has all changes that have arrived, so a key that comes and goes quickly may be in none.
+// Renewals are no changes. Each map is the caller's, but its values must not be modified.
+//
+// It outlasts outages in silence, and the last map stays the newest. While it catches up, a new value
+// above 32 bytes may show only with its renewal. An error ends the iteration.
+func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
+	return valuesOf(memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix)}))
+}
+
+// FollowMembers is [Members] for a process that must know when it is cut off. It also yields a view
+// when an outage begins, and when it is over.
+func FollowMembers(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[View[map[string][]byte], error] {
+	return memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix), ReportOutages: true})
+}
+
+type memberView = View[map[string][]byte]
+
+func memberViews(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[memberView, error] {
+	return func(yield func(memberView, error) bool) {
+		r := &roster{changed: make(chan struct{}, 1)}
+		watch := follow(ctx, kv, w, r.apply)
+		defer watch.stop()
+		var shown memberView
+		for {
+			select {
+			case <-r.changed:
+			case <-watch.ended:
+				yield(memberView{}, watch.err)
+				return
+			}
+			view := r.view()
+			if shown.Value != nil && (shown.Stale == nil) == (view.Stale == nil) && sameValues(shown.Value, view.Value) {
+				continue
+			}
+			shown = view
+			if !yield(memberView{Value: maps.Clone(view.Value), Stale: view.Stale}, nil) {
+				return
+			}
+			pause(ctx, time.Duration(len(view.Value))*pausePerMember)
+		}
+	}
+}
+
+// roster is a mirror that a follower updates while the caller of Members is busy.
+type roster struct {
+	changed chan struct{} // holds one signal
+
+	mu     sync.Mutex
+	mirror mirror
+}
+
+func (r *roster) apply(_ context.Context, event client.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.mirror.apply(event) {
+		return
+	}
+	select {
+	case r.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (r *roster) view() memberView {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return memberView{Value: maps.Clone(r.mirror.values), Stale: r.mirror.stale}
+}

@@ -1,0 +1,170 @@
+package coord
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"strconv"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// queue puts the waiters of a lock in order, as in Lamport's bakery algorithm.
+//
+//  1. A waiter reads the queue, and takes a ticket above all that it has seen.
+//  2. It claims a free slot, which is a key with a TTL, and writes the ticket there.
+//  3. While the queue has a lower ticket, it waits for the removal of the nearest one.
+//  4. It claims the lock's key, as a waiter without a queue does, and releases its slot.
+//
+// The queue decides only who tries. Exclusion and fencing numbers come from the lock's key alone, so
+// they hold against processes that ignore the queue, and when two waiters both think they are first.
+// That happens if they take their tickets at the same time.
+//
+// A scan is no snapshot, but it yields each key that exists throughout. So a waiter that had its slot
+// before another one arrived has the lower ticket, and the other one sees it.
+//
+// The ticket is the slot's value and not its name, because a scan steps over every deleted key until
+// a compaction. With a few names that are used again, its cost does not grow with the turns.
+type queue struct {
+	kv      *client.Client
+	lock    string
+	options Options
+}
+
+// waiter is a slot of the queue and its ticket.
+type waiter struct {
+	slot []byte
+	// ticket is a number and a random ID, which breaks ties. Tickets are ordered as strings.
+	ticket string
+}
+
+const (
+	// A ticket has 32 bytes, so that the events of a watch always include it.
+	ticketDigits, ticketIDBytes = 12, 20
+	// A waiter picks among minSlots, or slotsPerWaiter for each one present, so most picks are free.
+	minSlots, slotsPerWaiter = 64, 4
+)
+
+// prefix begins the keys of the slots. Its tag puts them into the lock's shard, so a scan asks no other.
+func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
+
+// acquire claims the lock in its turn. Without wait it returns ErrHeld if the lock has a holder or a
+// waiter.
+func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
+	var ticket string // it outlasts a slot that is lost in an outage
+	for {
+		var claim *Claim
+		waiters, err := q.read(ctx)
+		if err == nil {
+			claim, err = q.tryAlone(ctx, waiters, owner)
+		}
+		if !wait {
+			return claim, err
+		}
+		if errors.Is(err, ErrHeld) {
+			ticket = cmp.Or(ticket, ticketAfter(waiters))
+			claim, err = q.waitInSlot(ctx, q.pickSlot(len(waiters)), ticket, owner)
+		}
+		switch {
+		case errors.Is(err, ErrHeld): // another waiter has the slot
+		case !errors.Is(err, ErrLost) && !mayPass(err):
+			return claim, err
+		case !pause(ctx, retryPause()):
+			return nil, gaveUp(ctx, err)
+		}
+	}
+}
+
+// read returns the waiters in no order. It leaves out keys that hold no ticket.
+func (q queue) read(ctx context.Context) ([]waiter, error) {
+	var waiters []waiter
+	for record, err := range q.kv.Scan(ctx, client.Range{Prefix: []byte(q.prefix()), WithTypes: true}) {
+		if err != nil {
+			return nil, fmt.Errorf("read the queue %q: %w", q.prefix(), err)
+		}
+		if ticket := string(record.Value); numberOf(ticket) > 0 {
+			waiters = append(waiters, waiter{slot: record.Key, ticket: ticket})
+		}
+	}
+	return waiters, nil
+}
+
+// tryAlone spares a process the slot if the lock is free and no other waits.
+func (q queue) tryAlone(ctx context.Context, waiters []waiter, owner []byte) (*Claim, error) {
+	if len(waiters) > 0 {
+		return nil, ErrHeld
+	}
+	return contend(ctx, q.kv, q.lock, owner, q.options, false)
+}
+
+func ticketAfter(waiters []waiter) string {
+	var highest uint64
+	for _, w := range waiters {
+		highest = max(highest, numberOf(w.ticket))
+	}
+	return fmt.Sprintf("%0*x%s", ticketDigits, highest+1, rand.Text()[:ticketIDBytes])
+}
+
+// numberOf returns zero for what is no ticket.
+func numberOf(ticket string) uint64 {
+	if len(ticket) != ticketDigits+ticketIDBytes {
+		return 0
+	}
+	number, _ := strconv.ParseUint(ticket[:ticketDigits], 16, 64)
+	return number
+}
+
+func (q queue) pickSlot(waiters int) string {
+	return q.prefix() + strconv.Itoa(mathrand.N(max(minSlots, slotsPerWaiter*waiters)))
+}
+
+// waitInSlot claims the slot and then, in its turn, the lock. It returns ErrHeld if the slot is taken,
+// and ErrLost if it loses the slot.
+func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte) (*Claim, error) {
+	slot, err := contend(ctx, q.kv, key, []byte(ticket), q.options, false)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = slot.Release(ctx) }() // otherwise it expires
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(slot.Context(), cancel)
+
+	var claim *Claim
+	if err = q.awaitTurn(waiting, ticket); err == nil {
+		claim, err = contend(waiting, q.kv, q.lock, owner, q.options, true)
+	}
+	if err != nil && slot.Err() != nil {
+		return nil, slot.Err()
+	}
+	return claim, err
+}
+
+// awaitTurn returns once no waiter has a lower ticket.
+func (q queue) awaitTurn(ctx context.Context, ticket string) error {
+	for {
+		waiters, err := q.read(ctx)
+		if mayPass(err) && pause(ctx, retryPause()) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var ahead waiter
+		for _, w := range waiters {
+			if w.ticket < ticket && w.ticket > ahead.ticket {
+				ahead = w
+			}
+		}
+		if ahead.slot == nil {
+			return nil
+		}
+		predecessor := awaited{kv: q.kv, key: ahead.slot, value: []byte(ahead.ticket), ttl: q.options.TTL}
+		if err := predecessor.awaitRemoval(ctx); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package coord
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+const (
+	// anyVersion stands for the version of a removal that no event has reported.
+	anyVersion = math.MaxUint64
+	// minReadPause bounds the reads of a record that is about to expire.
+	minReadPause = 20 * time.Millisecond
+)
+
+// awaited is a record whose removal a process waits for.
+//
+// The process watches the key. The event of an expiry comes only when the store removes the record,
+// which takes seconds if many keys expire together. A read shows the expiry at once, so the process
+// also reads the key when the record is due.
+type awaited struct {
+	kv  *client.Client
+	key []byte
+	// value, if not nil, identifies the record: one with another value has replaced it.
+	value []byte
+	// ttl is the longest time between two reads of a record that has an expiry and is not renewed.
+	ttl time.Duration
+}
+
+// awaitRemoval returns once the record is gone.
+func (a awaited) awaitRemoval(ctx context.Context) error {
+	for _, err := range a.removals(ctx) {
+		return err
+	}
+	return nil
+}
+
+// removals yields the version of each removal, or anyVersion. It may report a removal twice.
+func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
+	return func(yield func(uint64, error) bool) {
+		sightings := make(chan sighting)
+		watch := follow(ctx, a.kv, client.Watch{Key: a.key, KeysOnly: a.value == nil}, a.report(sightings))
+		defer watch.stop()
+		var due <-chan time.Time
+		for {
+			var seen sighting
+			var err error
+			select {
+			case seen = <-sightings:
+			case <-due:
+				seen, err = a.read(ctx)
+			case <-watch.ended:
+				yield(0, watch.err)
+				return
+			}
+			switch {
+			case err != nil:
+				due = time.After(time.Second) // the watch reports a failure that lasts
+			case !seen.expiry.IsZero():
+				due = time.After(a.readPause(seen.expiry))
+			default:
+				due = nil
+			}
+			if seen.removal != 0 && !yield(seen.removal, nil) {
+				return
+			}
+		}
+	}
+}
+
+// sighting is what an event or a read has shown of the record.
+type sighting struct {
+	removal uint64    // its version; zero if the record exists
+	expiry  time.Time // of a record that exists
+}
+
+// report returns a handler of events that sends a sighting for the state, and one for each change.
+func (a awaited) report(sightings chan<- sighting) func(context.Context, client.Event) {
+	var ready bool
+	var last sighting
+	return func(ctx context.Context, event client.Event) {
+		switch event.Kind {
+		case client.EventReset:
+			ready, last = false, sighting{removal: anyVersion}
+		case client.EventReady:
+			ready = true
+		case client.EventPut:
+			last = a.sightingOf(event.Record)
+		case client.EventDelete, client.EventExpire:
+			last = sighting{removal: event.Version}
+		default:
+			return
+		}
+		if !ready {
+			return
+		}
+		select {
+		case sightings <- last:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (a awaited) read(ctx context.Context) (sighting, error) {
+	record, found, err := a.kv.Get(ctx, a.key, client.WithTypes())
+	switch {
+	case err != nil:
+		return sighting{}, err
+	case !found:
+		return sighting{removal: anyVersion}, nil
+	}
+	return a.sightingOf(record), nil
+}
+
+func (a awaited) sightingOf(r client.Record) sighting {
+	if a.value != nil && !r.ValueOmitted && !bytes.Equal(r.Value, a.value) {
+		return sighting{removal: r.Version}
+	}
+	return sighting{expiry: r.Expiry}
+}
+
+// readPause is the time until the expiry by this machine's clock, which may be wrong. If it is ahead,
+// the record looks overdue and the pauses double. If it is behind, the TTL bounds them.
+func (a awaited) readPause(expiry time.Time) time.Duration {
+	return max(minReadPause, min(time.Until(expiry).Abs(), a.ttl))
+}

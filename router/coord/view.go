@@ -1,0 +1,73 @@
+package coord
+
+import (
+	"bytes"
+	"iter"
+	"maps"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// View is what a process knows of some keys.
+type View[T any] struct {
+	Value T
+	// Stale is nil while the process is in touch with the cluster. Otherwise it is the cause of the
+	// outage, and Value may be out of date. It is set within about 5 s, and is nil again once Value
+	// has caught up.
+	Stale error
+}
+
+func valuesOf[T any](views iter.Seq2[View[T], error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for view, err := range views {
+			if !yield(view.Value, err) {
+				return
+			}
+		}
+	}
+}
+
+// mirror holds the values of the watched keys. The zero value has seen no event.
+type mirror struct {
+	values  map[string][]byte // nil before the first state is complete
+	loading map[string][]byte // the next values, between a reset and the end of its state
+	stale   error
+}
+
+// apply reports whether the event has changed values or stale. A renewal changes neither.
+func (m *mirror) apply(event client.Event) bool {
+	switch event.Kind {
+	case client.EventReset:
+		m.loading = map[string][]byte{}
+	case client.EventReady:
+		changed := m.values == nil || !sameValues(m.values, m.loading)
+		m.values, m.loading = m.loading, nil
+		return changed
+	case client.EventInterrupted, client.EventCaughtUp:
+		m.stale = event.Cause
+		return m.values != nil
+	case client.EventPut, client.EventDelete, client.EventExpire:
+		if m.loading == nil {
+			return applyChange(m.values, event)
+		}
+		applyChange(m.loading, event)
+	case client.EventProgress:
+	}
+	return false
+}
+
+func applyChange(values map[string][]byte, event client.Event) (changed bool) {
+	key := string(event.Key)
+	old, present := values[key]
+	switch {
+	case event.Kind != client.EventPut:
+		delete(values, key)
+		return present
+	case event.ValueOmitted: // a later event follows
+		return false
+	}
+	values[key] = event.Value
+	return !present || !bytes.Equal(old, event.Value)
+}
+
+func sameValues(a, b map[string][]byte) bool { return maps.EqualFunc(a, b, bytes.Equal) }
