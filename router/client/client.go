@@ -80,6 +80,7 @@ type Client struct {
 	session *session.Session // nil with NoSession
 	next    atomic.Uint64    // spreads calls over the routers
 	warned  sync.Map         // the warnings that were logged
+	hotKeys hotKeys          // of Transact
 }
 
 // maxRouters bounds the connections of one client.

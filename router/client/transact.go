@@ -2,8 +2,12 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -11,6 +15,8 @@ import (
 // Transact runs fn and commits its writes atomically if no key that it read has changed. After a
 // conflict it runs fn again, until the deadline, so fn should have no other effects. The keys may
 // lie in any shards, as those of a [Txn].
+//
+// Calls of one Client that conflict on a key take turns, in the order of their arrival.
 //
 // A run that will conflict may see keys of different moments. An error of fn is therefore returned
 // only once its reads are found unchanged. Nothing is written then.
@@ -21,18 +27,23 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		defer cancel()
 	}
 	deadline, _ := ctx.Deadline()
-	for attempt := 0; ; attempt++ {
-		tx := &Tx{client: c, ctx: ctx, known: map[string]Answer{}}
+	turns := turns{keys: &c.hotKeys}
+	defer turns.end()
+	for conflicts := 0; ; conflicts++ {
+		tx := &Tx{client: c, ctx: ctx, conflicts: conflicts, known: map[string]knownKey{}}
 		if conflict, err := tx.run(fn); !conflict {
 			return err
 		}
+		if conflicts == 0 && turns.await(ctx, tx.rewritten(), time.Until(deadline)*3/4) {
+			continue
+		}
+		attempt := conflicts
+		if len(turns.held) > 0 {
+			attempt = 0 // a longer pause would let another process win again, and this one's queue would starve
+		}
 		if !backOff(ctx, attempt, deadline) {
-			cause := ctx.Err()
-			if cause == nil {
-				cause = context.DeadlineExceeded
-			}
-			return failure(cause, kvpb.Reason_REASON_DEADLINE,
-				"other writers changed the transaction's keys in all %d attempts; nothing was written: allow more time", attempt+1)
+			return failure(cmp.Or(ctx.Err(), context.DeadlineExceeded), kvpb.Reason_REASON_DEADLINE,
+				"other writers changed the transaction's keys in all %d attempts; nothing was written: allow more time", conflicts+1)
 		}
 	}
 }
@@ -42,9 +53,16 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 type Tx struct {
 	client *Client
 	ctx    context.Context
-	known  map[string]Answer // what the run has read or written
+	known  map[string]knownKey // what the run has read or written
 	commit Txn
 	err    error // prevents the commit, even if the function ignores it
+
+	conflicts int // of the earlier runs
+}
+
+type knownKey struct {
+	Answer
+	written bool
 }
 
 // run calls fn and commits (T7).
@@ -62,11 +80,42 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	if len(tx.commit.Then) == 0 && len(tx.commit.If) <= 1 {
 		return false, err // one read is of one moment
 	}
+	if err == nil && tx.conflicts == 0 && tx.client.hotKeys.anyOf(tx.rewritten()) {
+		return true, nil // the commit would spoil the run of a call that has waited
+	}
 	result, failed := tx.client.Txn(tx.ctx, tx.commit)
 	if failed != nil {
-		return false, failed
+		return false, tx.withConflicts(failed)
 	}
 	return !result.Succeeded, err
+}
+
+// withConflicts names the earlier conflicts in the error of a call that ran out of time. They have
+// used that time up, so the server that had the last call is probably not at fault.
+func (tx *Tx) withConflicts(err error) error {
+	var failed *Error
+	if tx.conflicts == 0 || !errors.As(err, &failed) {
+		return err
+	}
+	if tx.ctx.Err() == nil && !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_DEADLINE_PASSED {
+		return err
+	}
+	told := *failed
+	told.Message = fmt.Sprintf("other writers changed the transaction's keys in %d of %d attempts: allow more time; the last attempt: %s",
+		tx.conflicts, tx.conflicts+1, failed.Message)
+	return &told
+}
+
+// rewritten returns the keys that the run has read and then written, in order.
+func (tx *Tx) rewritten() []string {
+	var keys []string
+	for _, read := range tx.commit.If {
+		if key := string(read.compare.Key); tx.known[key].written {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // Get reads a key. It sees the run's own writes, which have no version and expiry yet, and returns
@@ -76,8 +125,8 @@ func (tx *Tx) Get(key []byte) (record Record, found bool, err error) {
 	if !known {
 		a.Record, a.Found, err = tx.client.Get(tx.ctx, key)
 		if err != nil {
-			tx.err = err
-			return Record{}, false, err
+			tx.err = tx.withConflicts(err)
+			return Record{}, false, tx.err
 		}
 		unchanged := IfAbsent()
 		if a.Found {
@@ -98,12 +147,12 @@ func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
 	if put.Condition != nil {
 		tx.err = failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "Tx.Put takes no condition: read the key with Tx.Get instead")
 	}
-	tx.known[string(key)] = Answer{Record: Record{Value: put.Value}, Found: true}
+	tx.known[string(key)] = knownKey{Answer: Answer{Record: Record{Value: put.Value}, Found: true}, written: true}
 	tx.commit.Then = append(tx.commit.Then, op)
 }
 
 // Delete removes a key at the commit.
 func (tx *Tx) Delete(key []byte) {
-	tx.known[string(key)] = Answer{}
+	tx.known[string(key)] = knownKey{written: true}
 	tx.commit.Then = append(tx.commit.Then, DeleteOp(key))
 }

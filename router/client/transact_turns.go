@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// hotKeys lets the calls of Transact that conflict on a key run one at a time, first come first served.
+// Otherwise they spoil each other's runs, and those that have failed most pause longest.
+//
+// A call queues after its first conflict, or instead of its first commit if a key has a queue. A turn
+// decides only who runs: the commit still compares all that was read. A call waits only for a part of its
+// time, and then runs without a turn, so a stuck or nested call cannot block it for good.
+type hotKeys struct {
+	mu   sync.Mutex
+	keys map[string]*hotKey // those that a call has or waits for
+}
+
+type hotKey struct {
+	key   string
+	turn  chan struct{} // full during a turn; Go wakes blocked senders in order
+	calls int           // guarded by hotKeys.mu
+}
+
+func (h *hotKeys) anyOf(keys []string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key string) bool { return h.keys[key] != nil })
+}
+
+func (h *hotKeys) join(key string) *hotKey {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	k := h.keys[key]
+	if k == nil {
+		k = &hotKey{key: key, turn: make(chan struct{}, 1)}
+		if h.keys == nil {
+			h.keys = map[string]*hotKey{}
+		}
+		h.keys[key] = k
+	}
+	k.calls++
+	return k
+}
+
+func (h *hotKeys) leave(k *hotKey) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	k.calls--
+	if k.calls == 0 {
+		delete(h.keys, k.key)
+	}
+}
+
+// turns are those of one call.
+type turns struct {
+	keys *hotKeys
+	held []*hotKey
+}
+
+// await reports whether the call has got the turns of one or more keys in time. These must be sorted,
+// so that two calls do not wait for each other.
+func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for _, key := range keys {
+		k := t.keys.join(key)
+		select {
+		case k.turn <- struct{}{}:
+			t.held = append(t.held, k)
+		case <-ctx.Done():
+			t.keys.leave(k)
+			t.end()
+			return false
+		}
+	}
+	return len(t.held) > 0
+}
+
+func (t *turns) end() {
+	for _, k := range t.held {
+		<-k.turn
+		t.keys.leave(k)
+	}
+	t.held = nil
+}
