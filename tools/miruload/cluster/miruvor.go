@@ -52,17 +52,22 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 
 // Set changes a setting of a cluster of Miruvor, and accepts its risk.
 func (c *Cluster) Set(ctx context.Context, name, value string) error {
-	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
-	if err != nil {
-		return err
-	}
-	pd, err := pdclient.Open(ready.PDs(), pdclient.Options{})
+	pd, err := c.OpenPD()
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
 	_, err = pd.Placement().ChangeSetting(ctx, &pdpb.SetConfigRequest{Name: name, Value: value, Confirmed: true})
 	return err
+}
+
+// OpenPD returns a client of the placement drivers, without credentials. The caller closes it.
+func (c *Cluster) OpenPD() (*pdclient.Client, error) {
+	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
+	if err != nil {
+		return nil, err
+	}
+	return pdclient.Open(ready.PDs(), pdclient.Options{})
 }
 
 // Router holds the addresses of a router that was added.
