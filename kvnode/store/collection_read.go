@@ -100,6 +100,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	if err != nil {
 		return 0, err
 	}
+	r.work += int64(result.Work)
 	got.Reset()
 	if k.exists {
 		r.describe(&k.record, got)

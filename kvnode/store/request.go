@@ -24,6 +24,7 @@ type Request struct {
 
 	replica  *replicaHandle
 	bytes    int64
+	work     int64  // of the ops that a reader has run
 	deadline uint64 // in ms of the store's Elapsed; 0: none
 	store    *Store
 	proposal *fsm.Proposal // apart, because it is larger than all that a read needs
@@ -45,6 +46,7 @@ func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget(
 
 func (r *Request) respond(response *kvpb.Response) {
 	response.Id = r.Call.Id
+	r.reportCost(response)
 	r.store.inFlight.Add(-r.bytes)
 	if r.replica != nil {
 		r.replica.inFlight.Add(-r.bytes)
