@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/router/watch"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -85,24 +86,36 @@ type redisStore struct{ *server }
 // Start begins a flight. There are no deadlines in the Redis protocol, so each
 // request has the default one.
 func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
+	s.StartUntil(ctx, r, time.Now().Add(s.config.DefaultTimeout), respond)
+}
+
+// Timeout is the time of a request of Start.
+func (s redisStore) Timeout() time.Duration { return s.config.DefaultTimeout }
+
+// StartUntil is Start for a command that has used a part of its time.
+func (s redisStore) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if d := cmp.Or(request.CheckOwn(r), s.checkServing()); d != nil {
 		respond(kvpb.ErrorResponse(d))
 		return
 	}
-	s.dispatcher.Start(ctx, r, time.Now().Add(s.config.DefaultTimeout), respond)
+	s.dispatcher.Start(ctx, r, deadline, respond)
 }
 
 var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal also serves while the router drains, so that running scripts can commit.
-func (s redisStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
 	if r.GetFetchNodes() == nil { // a kind that the check refuses, because no client may send it
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
 			return
 		}
 	}
-	s.dispatcher.Start(internalCtx, r, time.Now().Add(s.config.DefaultTimeout), respond)
+	if o.FailFast {
+		s.dispatcher.StartFailFast(internalCtx, r, s.until(o), respond)
+		return
+	}
+	s.dispatcher.Start(internalCtx, r, s.until(o), respond)
 }
 
 // StartWait waits at the key's leader, for a blocking command.

@@ -44,7 +44,7 @@ func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Op
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
 		return
 	}
-	s.dispatcher.StartTxn(ctx, r, o, time.Now().Add(s.config.DefaultTimeout), respond)
+	s.dispatcher.StartTxn(ctx, r, o, s.until(o), respond)
 }
 
 // StartTxnInternal is to StartTxn what StartInternal is to Start.
@@ -53,7 +53,14 @@ func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respon
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
 		return
 	}
-	s.dispatcher.StartTxn(internalCtx, r, o, time.Now().Add(s.config.DefaultTimeout), respond)
+	s.dispatcher.StartTxn(internalCtx, r, o, s.until(o), respond)
+}
+
+func (s redisStore) until(o transact.Options) time.Time {
+	if !o.Until.IsZero() {
+		return o.Until
+	}
+	return time.Now().Add(s.config.DefaultTimeout)
 }
 
 func checkLarge(r *kvpb.Request) *kvpb.ErrorDetail {

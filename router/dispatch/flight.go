@@ -65,6 +65,7 @@ type flight struct {
 	atStore  bool  // route never changes; see StartAtStore
 	feed     bool  // a page of changes; see StartFeedPage
 	parked   bool  // it waits for a key; see StartWait
+	failFast bool  // see StartFailFast
 	keys     int32 // as load.CountKeys counts them
 
 	attempts       int
@@ -359,6 +360,9 @@ func (f *flight) handleLost(cause error) {
 
 // retryLater retries after a backoff, which ends at the deadline at the latest.
 func (f *flight) retryLater(why *kvpb.ErrorDetail, v verdict, atLeast time.Duration) {
+	if v == retryOther && f.givesUp(why) {
+		return
+	}
 	if f.parked {
 		atLeast = max(atLeast, waitBackoff)
 	} else if f.backoffs == 0 {

@@ -41,7 +41,7 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, data: fsmtest.NewStore(fsmtest.Options{}), instead: func(*kvpb.Request) *transact.Result { return nil }}
 	c.Runner = New(Config{
 		Budget: &budget.Budget{Max: 1 << 30}, RetryTime: time.Hour,
-		Start:    func(r *kvpb.Request, respond func(*kvpb.Response)) { respond(c.do(r).Response) },
+		Start:    func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) { respond(c.do(r).Response) },
 		StartTxn: func(r *kvpb.Request, _ transact.Options, respond func(transact.Result)) { respond(c.do(r)) },
 		ShardOf:  func(key []byte) ident.ShardID { return ident.ShardID(key[0]) },
 		Announce: func(claim Claim) {

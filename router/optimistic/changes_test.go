@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -100,11 +101,11 @@ func TestTheWritesOfManyJobsStayWithinTheLimitsOfATxn(t *testing.T) {
 				jobs = append(jobs, writes(command.Increment, "a {a}1 {a}2 {a}3 {a}4 {a}5 {a}6 {a}7"))
 			}
 			start := c.config.Start
-			c.config.Start = func(r *kvpb.Request, respond func(*kvpb.Response)) {
+			c.config.Start = func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
 				if txn := r.GetTxn(); len(txn.GetCompare())+len(txn.GetThenOps())+len(txn.GetElseOps()) > command.MaxBatch {
 					t.Errorf("an ordinary Txn has %d writes", len(txn.ThenOps))
 				}
-				start(r, respond)
+				start(r, o, respond)
 			}
 			if confined {
 				c.confinedUntil.Store(new(time.Now().Add(time.Hour)))

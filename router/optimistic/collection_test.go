@@ -272,7 +272,7 @@ func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
 			c.data.Put(fmt.Sprintf("b%0100d", i), fmt.Sprint("next", i))
 			c.data.Put(fmt.Sprint("next", i), fmt.Sprint("last", i))
 		}
-		c.config.Start = func(r *kvpb.Request, respond func(*kvpb.Response)) {
+		c.config.Start = func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 			time.AfterFunc(roundTrip, func() { respond(c.do(r).Response) })
 		}
 		c.hold("a")

@@ -90,16 +90,16 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 
 // send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
 // the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
-func (r *Runner) send(c commit) error {
+func (r *Runner) send(c commit, o transact.Options) error {
 	if c.put != nil {
-		return r.sendPut(c)
+		return r.sendPut(c, o)
 	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
-		return r.sendOverAnyKeys(request, c.hash, c.ops)
+		return r.sendOverAnyKeys(request, o, c.hash, c.ops)
 	}
 	reads := c.txn.ElseOps
-	response := r.call(request)
+	response := r.call(request, o)
 	switch d := response.GetError(); {
 	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
 		return &conflict{hash: c.hash} // the new values did not fit into the response
@@ -113,8 +113,8 @@ func (r *Runner) send(c commit) error {
 	return nil
 }
 
-func (r *Runner) sendPut(c commit) error {
-	response := r.call(c.put)
+func (r *Runner) sendPut(c commit, o transact.Options) error {
+	response := r.call(c.put, o)
 	if d := response.GetError(); d != nil {
 		return kvpb.Error(d)
 	}
@@ -124,17 +124,18 @@ func (r *Runner) sendPut(c commit) error {
 	return nil
 }
 
-func (r *Runner) call(request *kvpb.Request) *kvpb.Response {
+func (r *Runner) call(request *kvpb.Request, o transact.Options) *kvpb.Response {
 	responses := make(chan *kvpb.Response, 1)
-	r.config.Start(request, func(response *kvpb.Response) { responses <- response })
+	r.config.Start(request, o, func(response *kvpb.Response) { responses <- response })
 	return <-responses
 }
 
 // sendOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
-func (r *Runner) sendOverAnyKeys(request *kvpb.Request, hash partition.Hash, hasOps bool) error {
+func (r *Runner) sendOverAnyKeys(request *kvpb.Request, o transact.Options, hash partition.Hash, hasOps bool) error {
 	results := make(chan transact.Result, 1)
-	options := transact.Options{Quiet: true, NoVersions: true, Validate: true, MaxAborts: claimAfter}
-	r.config.StartTxn(request, options, func(result transact.Result) { results <- result })
+	o.Quiet, o.NoVersions, o.Validate = true, true, true
+	o.MaxAborts = claimAfter
+	r.config.StartTxn(request, o, func(result transact.Result) { results <- result })
 	result := <-results
 	if result.Conflict != nil {
 		hash = *result.Conflict

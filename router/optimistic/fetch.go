@@ -88,7 +88,7 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	}
 	if d := tx.failed[hash]; d != nil {
 		tx.readFailed = true
-		return kvpb.Error(d)
+		return withoutEffect(kvpb.Error(d))
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (tx *Tx) sendReads(f *fetch) {
 	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
 		l := f.unsent[0]
 		f.unsent = f.unsent[1:]
-		tx.runner.config.Start(l.request(tx.unconfirmed), func(r *kvpb.Response) { results <- fetched{l.key, r} })
+		tx.runner.config.Start(l.request(tx.unconfirmed), tx.options(), func(r *kvpb.Response) { results <- fetched{l.key, r} })
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -19,8 +20,12 @@ type Job struct {
 	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
 	Context context.Context
 	User    string
-	// Keys are those that Run is expected to use; it may use any others. The jobs of a user whose
-	// Keys all have the same hash take effect in the order of Submit.
+	// Client is comparable, and equal for the jobs of one connection.
+	Client any
+	// Deadline is when Done is called at the latest. Default: after twice Config.RetryTime.
+	Deadline time.Time
+	// Keys are those that Run is expected to use; it may use any others. The jobs of a user and
+	// Client whose Keys all have the same hash take effect in the order of Submit.
 	Keys [][]byte
 	// Overwrites is set if Run reads none of its Keys.
 	Overwrites bool
@@ -48,7 +53,10 @@ type Job struct {
 	Done func(error)
 
 	submitted time.Time
+	margin    time.Duration // see lastStart
 	queue     queueRef
+	serial    uint64            // in the order in which jobs are queued
+	asides    int               // how often it was set aside
 	alone     bool              // it shares no commit
 	hashes    []partition.Hash  // of the leading keys, each once
 	hashSpace [1]partition.Hash // saves most jobs an allocation
@@ -121,13 +129,17 @@ func (j *Job) usesHash(hash partition.Hash) bool {
 	return slices.Contains(j.hashes, hash) || j.entered[hash] != nil
 }
 
-// uses reports whether the job has declared or used a key of a shard.
-func (j *Job) uses(shard ident.ShardID, shardOf func(key []byte) ident.ShardID) bool {
-	inShard := func(key []byte) bool { return shardOf(key) == shard }
+// keyIn returns a key of a shard that the job has declared or used, or nil.
+func (j *Job) keyIn(shard ident.ShardID, shardOf func(key []byte) ident.ShardID) []byte {
 	for _, key := range j.entered {
-		if inShard(key) {
-			return true
+		if shardOf(key) == shard {
+			return key
 		}
 	}
-	return slices.ContainsFunc(j.Keys, inShard)
+	for _, key := range j.Keys {
+		if shardOf(key) == shard && command.CheckKey(key) == nil {
+			return key
+		}
+	}
+	return nil
 }

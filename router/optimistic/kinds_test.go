@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsmtest"
@@ -265,7 +266,7 @@ func inJob(t *testing.T, s *fsmtest.Shard, r *kvpb.Request) (response *kvpb.Resp
 func runJob(t *testing.T, s *fsmtest.Shard, run func(*Tx) error) {
 	t.Helper()
 	var mu sync.Mutex // a slow job is validated from another goroutine
-	runner := New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(r *kvpb.Request, respond func(*kvpb.Response)) {
+	runner := New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 		mu.Lock()
 		defer mu.Unlock()
 		respond(inShard(t, s, r))

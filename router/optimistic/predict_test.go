@@ -33,7 +33,7 @@ func (c testCall) MayRead(key []byte) bool { return string(key) != c.forbidden }
 // runCalls runs one round of jobs, and returns the round trips of its reads.
 func (c *cluster) runCalls(call func(n int) testCall, run func(tx *Tx, n int) error) (steps int) {
 	const roundTrip = time.Millisecond
-	c.config.Start = func(r *kvpb.Request, respond func(*kvpb.Response)) {
+	c.config.Start = func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 		time.AfterFunc(roundTrip, func() { respond(c.do(r).Response) })
 	}
 	c.hold("a")

@@ -25,10 +25,6 @@ const (
 // runTime is how long so many jobs may take.
 func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*runTimePerJob }
 
-// abandonAfter is how long a job waits for a caller that has left. Some clients send a script and
-// close at once, or close only their sending side.
-const abandonAfter = time.Second
-
 // round is a group of jobs that commit together. No job joins after the first read, so every
 // read lies within the call of every job.
 type round struct {
@@ -36,49 +32,40 @@ type round struct {
 	jobs      []*Job
 	postponed []*Job    // to the next round
 	deadline  time.Time // of retries
+	// The jobs that wait for a shard, and those that must wait for them; see aside.go.
+	asides    []aside
+	followers []*Job
 
 	turn        turn
 	attemptTime time.Duration // of the longest attempt, without its wait for the turn
 }
 
-// run finishes or postpones every job.
+// run finishes, postpones or sets aside every job.
 func (r *round) run() {
-	began := time.Now()
-	r.dropOverdue(began)
-	if len(r.jobs) == 0 {
-		return
-	}
-	r.deadline = began.Add(r.runner.config.RetryTime)
+	r.deadline = time.Now().Add(r.runner.config.RetryTime)
 	err := r.commit()
 	for _, j := range r.jobs {
-		r.finish(j, err)
-	}
-}
-
-// dropOverdue finishes the jobs that have waited too long.
-func (r *round) dropOverdue(now time.Time) {
-	all, maxWait := r.jobs, 2*r.runner.config.RetryTime
-	r.jobs = r.jobs[:0]
-	for _, j := range all {
-		switch waited := now.Sub(j.submitted); {
-		case waited > maxWait:
-			r.finish(j, busy("the command waited %v behind others on its keys; nothing was written: send less at once", maxWait))
-		case waited > abandonAfter && j.Abandoned():
-			r.finish(j, busy("the client ended its side of the connection while the command waited; nothing was written: keep it open"))
-		default:
-			r.jobs = append(r.jobs, j)
-		}
+		r.runner.finishQueued(j, err)
 	}
 }
 
 // commit repeats attempts until one has no conflict.
-func (r *round) commit() error {
+func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
 	tx.unconfirmed = slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Writes })
 	for conflicts := 0; ; {
-		err := r.attempt(tx)
-		if r.separateJobs(err) || r.failJobsOfShard(err) {
+		r.dropOverdue(err)
+		if len(r.jobs) == 0 {
+			return nil
+		}
+		err = r.attempt(tx)
+		if r.separateJobs(err) || r.removeJobsOfShard(tx, err) {
+			err = nil
+			tx.restart(&conflict{})
+			continue
+		}
+		if err != nil && tx.late() && hadNoEffect(err) {
 			tx.restart(&conflict{})
 			continue
 		}
@@ -97,7 +84,7 @@ func (r *round) commit() error {
 			r.postponeAllBut(c.hash)
 			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
 		}
-		if conflicts >= claimAfter {
+		if conflicts >= claimAfter || r.attemptTime > r.runner.config.RetryTime/slowAttemptShare {
 			r.turn.claim(c.hash, r.jobs, r.attemptTime)
 		}
 	}
@@ -110,6 +97,7 @@ func (r *round) attempt(tx *Tx) error {
 	if tx.confined {
 		r.postponeOtherHashes()
 	}
+	tx.setDeadline(r.jobs)
 	tx.prefetch(r.jobs)
 	if err := r.runJobs(tx); err != nil {
 		return err
@@ -119,12 +107,19 @@ func (r *round) attempt(tx *Tx) error {
 		return nil
 	}
 	ready := time.Now()
-	if claimed, ok := r.awaitTurn(tx); !ok {
+	claimed, ok := r.awaitTurn(tx)
+	if tx.late() {
+		return errLate
+	}
+	if !ok {
 		r.postponeAllBut(claimed)
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
-	if err := r.runner.send(c); err != nil {
+	if err := r.runner.send(c, tx.options()); err != nil {
+		if len(tx.accepted.writes) == 0 {
+			return withoutEffect(err)
+		}
 		return err
 	}
 	r.runner.Commits.Add(1)
@@ -142,10 +137,10 @@ func (r *round) commitRequest(tx *Tx) commit {
 	return tx.commitRequest()
 }
 
-// failJobsOfShard finishes the jobs that use the shard which refused the commit, if other jobs
-// remain. Those run again. After any error but a refusal none may: the commit may be in effect (X20).
-func (r *round) failJobsOfShard(err error) (failed bool) {
-	if err == nil || len(r.jobs) < 2 || isConflict(err) {
+// removeJobsOfShard takes the jobs out of the round that use the shard which refused the commit. The
+// others run again. After any error but a refusal none may: the commit may be in effect (X20).
+func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
+	if err == nil || isConflict(err) {
 		return false
 	}
 	d := kvpb.DetailOf(err)
@@ -154,17 +149,17 @@ func (r *round) failJobsOfShard(err error) (failed bool) {
 	}
 	var affected, others []*Job
 	for _, j := range r.jobs {
-		if j.uses(ident.ShardID(d.Shard), r.runner.config.ShardOf) {
+		if j.keyIn(ident.ShardID(d.Shard), r.runner.config.ShardOf) != nil {
 			affected = append(affected, j)
 		} else {
 			others = append(others, j)
 		}
 	}
-	if len(affected) == 0 || len(others) == 0 {
+	if len(affected) == 0 || leaderless(err) == 0 && (len(others) == 0 || tx.late()) {
 		return false
 	}
 	for _, j := range affected {
-		r.finish(j, err)
+		r.setAsideOrFail(j, err)
 	}
 	r.jobs = others
 	return true
@@ -181,7 +176,7 @@ func (r *round) postponeAllBut(hash partition.Hash) {
 	r.jobs = slices.DeleteFunc(r.jobs, func(j *Job) bool { return !uses(j) })
 }
 
-// runJobs runs the jobs in order, and keeps those that the commit decides. Its error is a conflict.
+// runJobs runs the jobs in order, and keeps those that the commit decides. After an error they must run again.
 func (r *round) runJobs(tx *Tx) error {
 	began, rest := time.Now(), r.jobs
 	var last *Job // nil unless it has succeeded: a failed job is finished, and its caller's again
@@ -190,6 +185,9 @@ func (r *round) runJobs(tx *Tx) error {
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || inTime()); rest = rest[1:] {
 		j := rest[0]
+		if r.follows(j) {
+			continue
+		}
 		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone) {
 			break
 		}
@@ -210,20 +208,20 @@ func (r *round) runJobs(tx *Tx) error {
 			break // it may fit alone
 		}
 		err = tx.validateFailure(err)
-		if isConflict(err) {
+		if isConflict(err) || errors.Is(err, errLate) || tx.late() && hadNoEffect(err) || r.failedForOthers(tx, err) {
 			r.jobs = append(r.jobs, rest...)
 			return err
 		}
 		tx.rollBack()
-		r.finish(j, err)
+		r.setAsideOrFail(j, err)
 	}
 	r.postponed = slices.Concat(rest, r.postponed)
 	return nil
 }
 
-func (r *round) finish(j *Job, err error) {
-	r.runner.mu.Lock()
-	r.runner.assigned.remove(j)
-	r.runner.mu.Unlock()
-	r.runner.finish(j, err)
+// failedForOthers reports whether the reads of the current job could not be validated, because a shard
+// that an earlier job uses has no leader.
+func (r *round) failedForOthers(tx *Tx, err error) bool {
+	shard := leaderless(err)
+	return shard != 0 && !tx.readFailed && slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.keyIn(shard, r.runner.config.ShardOf) != nil })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
 // The shard answers the prefetch of the round, and then nothing.
@@ -15,7 +16,7 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, timeout = 100, time.Second
 		requests, failures, began := 0, 0, time.Now()
-		r := New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(_ *kvpb.Request, respond func(*kvpb.Response)) {
+		r := New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(_ *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 			if requests++; requests == 1 {
 				respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}})
 				return
@@ -28,7 +29,7 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 		var id queueID
 		for range jobs {
 			j := &Job{
-				Context: t.Context(), Keys: keys, submitted: began,
+				Context: t.Context(), Keys: keys,
 				Run: func(_ context.Context, tx *Tx) error {
 					_, err := tx.Do(getRequest([]byte("{t}undeclared")))
 					return err
@@ -39,6 +40,7 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 					}
 				},
 			}
+			j.setDeadline(began, time.Hour)
 			j.declare()
 			r.assigned.add(j)
 			r.queues[id] = append(r.queues[id], j)

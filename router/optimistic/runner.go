@@ -19,6 +19,7 @@
 //	how many jobs wait, run, or share a round  runner.go
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
 //	the keys and bytes of one transaction      tx.go
+//	deadlines; shards without a leader         deadline.go, aside.go
 //	when a slow function gives way             round.go, suspend.go
 //	when undeclared keys are read in advance   predict.go, scout.go
 //	what happens below level.Transactions      confine.go
@@ -49,8 +50,8 @@ const (
 
 // Config connects a Runner to the cluster. All fields are required.
 type Config struct {
-	// Start sends a request and calls respond exactly once.
-	Start func(r *kvpb.Request, respond func(*kvpb.Response))
+	// Start sends a request of one hash and calls respond exactly once.
+	Start func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxn is Start for a Txn over any keys.
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// ShardOf returns the shard that holds a key now.
@@ -59,7 +60,7 @@ type Config struct {
 	Announce func(Claim)
 	// Budget is charged for the values that transactions hold.
 	Budget *budget.Budget
-	// RetryTime bounds the retries after conflicts. A job may wait in its queue twice as long.
+	// RetryTime bounds the retries after conflicts.
 	RetryTime time.Duration
 }
 
@@ -80,13 +81,15 @@ type Runner struct {
 	mu       sync.Mutex
 	assigned assignments
 	queues   map[queueID][]*Job // has an entry while the queue has a goroutine
+	aside    map[line][]*Job    // see aside.go
+	serial   uint64             // of the last job
 }
 
 // New returns a Runner. Its goroutines end soon after the last job.
 func New(c Config) *Runner {
 	return &Runner{
 		config: c, running: make(chan struct{}, maxRunning),
-		idle: make(chan queueID), queues: map[queueID][]*Job{},
+		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{},
 		assigned: assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
 		claims:   claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
 	}
@@ -111,7 +114,7 @@ func (r *Runner) Queued(user string, keys [][]byte) bool {
 
 // Submit starts a job without blocking.
 func (r *Runner) Submit(j *Job) {
-	j.submitted = time.Now()
+	j.setDeadline(time.Now(), 2*r.config.RetryTime)
 	located := len(j.Keys) > 0
 	if located {
 		j.declare()
@@ -153,6 +156,17 @@ func (r *Runner) locate(j *Job) {
 // enqueue needs r.mu.
 func (r *Runner) enqueue(j *Job) {
 	r.assigned.add(j)
+	r.serial++
+	j.serial = r.serial
+	if len(r.aside) > 0 && r.aside[j.line()] != nil {
+		r.aside[j.line()] = append(r.aside[j.line()], j)
+		return
+	}
+	r.push(j)
+}
+
+// push appends a job to its queue, and sees to it that the queue has a goroutine. It needs r.mu.
+func (r *Runner) push(j *Job) {
 	id := j.queue.id
 	queue, served := r.queues[id]
 	r.queues[id] = append(queue, j)
@@ -187,6 +201,7 @@ func (r *Runner) serve(id queueID) {
 		round.jobs = round.turn.queueUp(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
 		round.turn.end()
+		round.startAsides(id)
 		jobs = r.dequeue(id, round.postponed)
 	}
 }
@@ -204,6 +219,14 @@ func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 		delete(r.queues, id)
 	}
 	return jobs
+}
+
+// finishQueued finishes a job that enqueue has taken.
+func (r *Runner) finishQueued(j *Job, err error) {
+	r.mu.Lock()
+	r.assigned.remove(j)
+	r.mu.Unlock()
+	r.finish(j, err)
 }
 
 func (r *Runner) finish(j *Job, err error) {

@@ -10,13 +10,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
 // newRunner has a shard without records. The nth Txn, from 1, succeeds if unchanged says so.
 func newRunner(t *testing.T, unchanged func(n int) bool) *Runner {
 	t.Cleanup(func() { time.Sleep(2 * idleTime) }) // on the fake clock, until the idle goroutines end
 	txns := 0
-	return New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(r *kvpb.Request, respond func(*kvpb.Response)) {
+	return New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 		if r.GetGet() != nil {
 			respond(&kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}})
 			return

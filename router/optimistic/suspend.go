@@ -38,7 +38,8 @@ func (tx *Tx) runOnce(j *Job) error {
 	tx.runner.running <- struct{}{}
 	defer func() { <-tx.runner.running }()
 	ctx, cancel := context.WithCancelCause(j.Context)
-	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel) })
+	lastStart := tx.lastStart
+	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel, lastStart) })
 	err := j.run(ctx, tx)
 	validation.Stop()
 	tx.mu.Lock()

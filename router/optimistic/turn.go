@@ -11,6 +11,8 @@ import (
 const (
 	// claimAfter is how many conflicts a round has before it claims the turn.
 	claimAfter = 2
+	// After an attempt of more than Config.RetryTime / slowAttemptShare it claims at once, for it has time for few.
+	slowAttemptShare = 5
 	// A claim lasts for two attempts and Config.RetryTime / claimShare. That is the delay that a
 	// dead router causes.
 	claimShare = 20
@@ -126,8 +128,12 @@ func (r *round) awaitTurn(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.Starving() {
 		return 0, true
 	}
+	deadline := r.deadline
+	if tx.lastStart.Before(deadline) {
+		deadline = tx.lastStart
+	}
 	for _, e := range tx.entries {
-		if e.written && !awaitAll(r.runner.claims.before(r.turn.id, e.hash), r.deadline) {
+		if e.written && !awaitAll(r.runner.claims.before(r.turn.id, e.hash), deadline) {
 			return e.hash, false
 		}
 	}

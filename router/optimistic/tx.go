@@ -93,6 +93,8 @@ type Tx struct {
 	confined bool    // see confine.go
 	// unconfirmed says that the reads of this attempt may be outdated when they arrive (X23).
 	unconfirmed bool
+	lastStart   time.Time // see deadline.go
+	deadline    time.Time
 	clock       clock
 	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 

@@ -35,18 +35,22 @@ func isConflict(err error) bool {
 
 // validateFailure returns a job's error, or a conflict if inconsistent reads may have caused it.
 func (tx *Tx) validateFailure(failure error) error {
-	if isConflict(failure) || tx.readFailed || tx.consistent() {
+	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.consistent() {
 		return failure
 	}
-	if err := tx.runner.send(tx.comparison()); err != nil {
-		return err
+	if err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
+		return withoutEffect(err)
 	}
 	return failure
 }
 
-// validateDuring cancels a run with a conflict if its reads turn out to be outdated. It ends with ctx.
-func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
+// validateDuring cancels a run with a conflict if its reads turn out to be outdated, and with errLate when
+// its time is over. It ends with ctx.
+func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc, lastStart time.Time) {
 	for {
+		if !time.Now().Before(lastStart) {
+			cancel(errLate)
+		}
 		if err := tx.validateNewReads(ctx); isConflict(err) {
 			cancel(err)
 		}
@@ -66,9 +70,10 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 		return nil
 	}
 	comparison, keys := tx.comparison(), tx.compared
+	options := tx.options()
 	tx.mu.Unlock()
 
-	err := tx.runner.send(comparison)
+	err := tx.runner.send(comparison, options)
 
 	tx.mu.Lock()
 	defer tx.mu.Unlock()

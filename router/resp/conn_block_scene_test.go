@@ -52,7 +52,7 @@ func (s *waitingStore) Start(ctx context.Context, r *kvpb.Request, respond func(
 	respond(run())
 }
 
-func (s *waitingStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (s *waitingStore) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	s.Start(context.Background(), r, respond)
 }
 

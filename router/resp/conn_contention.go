@@ -34,6 +34,7 @@ type contender struct {
 	respond func(transact.Result)
 	oneHash bool // it needs no coordinator
 
+	deadline time.Time // of all its ways together
 	queuedAt time.Time // when it first became a job
 	lastTry  bool      // it does not become one again
 }
@@ -41,12 +42,21 @@ type contender struct {
 // maxContenderRuns is well above what a job needs against others that respect its claim (X18).
 const maxContenderRuns = 8
 
+// lastTryShare: locks are tried again only while that part of the time is left. Later, the outcome
+// would often be unknown.
+const lastTryShare = 10
+
 var errDefeated = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
+
+func (c *conn) newContender(r *kvpb.Request) *contender {
+	return &contender{conn: c, user: c.caller.Name(), request: r, deadline: time.Now().Add(c.server.config.Store.Timeout())}
+}
 
 // startTxn starts a request whose rights have been checked. A Redis reply shows no versions.
 func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	o.NoVersions = true
-	t := &contender{conn: c, user: c.caller.Name(), request: r, options: o, respond: respond}
+	t := c.newContender(r)
+	t.options, t.respond = o, respond
 	if t.writesQueuedKeys() {
 		t.runAsJob()
 		return
@@ -56,7 +66,8 @@ func (c *conn) startTxn(r *kvpb.Request, o transact.Options, respond func(transa
 
 // startOps starts a write of one hash that holds ops, and whose rights have been checked.
 func (c *conn) startOps(r *kvpb.Request, respond func(*kvpb.Response)) {
-	t := &contender{conn: c, user: c.caller.Name(), request: r, oneHash: true}
+	t := c.newContender(r)
+	t.oneHash = true
 	t.respond = func(result transact.Result) {
 		if result.Response.GetError() == nil && !c.server.hasCollections.Load() {
 			c.server.hasCollections.Store(true)
@@ -85,11 +96,17 @@ func (t *contender) tryLocks() {
 
 func (t *contender) send(o transact.Options, respond func(transact.Result)) {
 	store, ctx := t.conn.server.config.Store, t.conn.ctx
-	if t.oneHash {
-		store.Start(ctx, t.request, func(r *kvpb.Response) { respond(transact.Result{Response: r}) })
+	if !t.oneHash {
+		o.Until = t.deadline
+		store.StartTxn(ctx, t.request, o, respond)
 		return
 	}
-	store.StartTxn(ctx, t.request, o, respond)
+	respondOne := func(r *kvpb.Response) { respond(transact.Result{Response: r}) }
+	if t.queuedAt.IsZero() {
+		store.Start(ctx, t.request, respondOne)
+		return
+	}
+	store.StartUntil(ctx, t.request, t.deadline, respondOne)
 }
 
 // writesQueuedKeys is false for strings of one hash, which take no locks.
@@ -142,6 +159,7 @@ func (t *contender) runAsJob() {
 	var response *kvpb.Response
 	c.server.runner.Submit(&optimistic.Job{
 		Context: c.ctx, User: t.user, Keys: keys, Overwrites: len(read) == 0, Guest: t.oneHash, Abandoned: c.hungUp,
+		Client: c, Deadline: t.deadline,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxContenderRuns && len(read) > 0 {
@@ -174,7 +192,7 @@ func (t *contender) fail(err error) {
 		t.respond(transact.Result{Response: refused(kvpb.Reason_REASON_FAULT, err.Error())})
 	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD, d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		go t.send(t.options, t.respond)
-	case d.Reason == kvpb.Reason_REASON_BUSY && d.Kind == kvpb.Kind_KIND_REFUSED:
+	case d.Reason == kvpb.Reason_REASON_BUSY && d.Kind == kvpb.Kind_KIND_REFUSED && time.Until(t.deadline) > t.conn.server.config.Store.Timeout()/lastTryShare:
 		t.lastTry = !errors.Is(err, errDefeated) || time.Since(t.queuedAt) > t.conn.server.config.RetryTime
 		go t.tryLocks()
 	default:

@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -245,10 +246,10 @@ type probedStore struct {
 }
 
 func (s *probedStore) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
-	s.StartInternal(r, respond)
+	s.StartInternal(r, transact.Options{}, respond)
 }
 
-func (s *probedStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (s *probedStore) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	s.probe.Sample("while asking a store")
 	switch w, get := write.Of(r), r.GetGet(); {
 	case get != nil && get.Op == nil:
@@ -267,6 +268,6 @@ func (s *probedStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response
 		if txn := txnOf(r); txn != nil {
 			txn.Compare = nil // they would fail in an empty store
 		}
-		newFakeStore().StartInternal(r, respond)
+		newFakeStore().StartInternal(r, transact.Options{}, respond)
 	}
 }

@@ -52,12 +52,18 @@ func (s *fakeStore) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb
 	}
 }
 
-func (s *fakeStore) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (s *fakeStore) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	s.Start(context.Background(), r, respond)
 }
 
+func (s *fakeStore) Timeout() time.Duration { return time.Minute }
+
+func (s *fakeStore) StartUntil(ctx context.Context, r *kvpb.Request, _ time.Time, respond func(*kvpb.Response)) {
+	s.Start(ctx, r, respond)
+}
+
 type (
-	startFunc   = func(*kvpb.Request, func(*kvpb.Response))
+	startFunc   = func(*kvpb.Request, transact.Options, func(*kvpb.Response))
 	respondFunc = func(transact.Result)
 )
 
@@ -83,7 +89,7 @@ func (s *fakeStore) coordinate(start startFunc, r *kvpb.Request, o transact.Opti
 		}
 		r = &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn, Quiet: o.Quiet}}}
 	}
-	start(r, func(response *kvpb.Response) {
+	start(r, o, func(response *kvpb.Response) {
 		result := transact.Result{Response: response}
 		if large := response.GetLargeTxn(); large != nil {
 			result.Response = &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: large.Txn}}
@@ -174,7 +180,7 @@ func (s intercepted) Start(ctx context.Context, r *kvpb.Request, respond func(*k
 	}()
 }
 
-func (s intercepted) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (s intercepted) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	s.Start(context.Background(), r, respond)
 }
 

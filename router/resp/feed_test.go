@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
 // fakeFeed is a store whose changes arrive when the test says so.
@@ -43,10 +44,10 @@ func (f *fakeFeed) serve(t *testing.T, change func(*resp.Config)) (*resp.Server,
 }
 
 func (f *fakeFeed) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
-	f.StartInternal(r, respond)
+	f.StartInternal(r, transact.Options{}, respond)
 }
 
-func (f *fakeFeed) StartInternal(r *kvpb.Request, respond func(*kvpb.Response)) {
+func (f *fakeFeed) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	response, gets := f.do(r), []*kvpb.GetRequest{r.GetGet()}
 	for _, op := range txnOf(r).GetThenOps() {
 		gets = append(gets, op.GetGet())

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
 const increment = "return(redis.call('incr',KEYS[1]))"
@@ -108,7 +109,7 @@ func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 		if !isCommit(r) {
 			return nil
 		}
-		m.StartInternal(r, func(*kvpb.Response) {})
+		m.StartInternal(r, transact.Options{}, func(*kvpb.Response) {})
 		return refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
 	}}, nil)
 	exchange(t, c, "eval "+increment+" 1 a; get a", "-UNKNOWN 1")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
@@ -102,7 +103,9 @@ func (c *conn) stepAsJob(keys [][]byte, s step) ([]keyRequest, reply) {
 func (j *job) start(respond func(*kvpb.Response)) {
 	s := &j.submission
 	s.Context, s.User, s.Keys = j.conn.ctx, j.user, j.keys
-	s.Abandoned = j.conn.hungUp
+	s.Client, s.Abandoned = j.conn, j.conn.hungUp
+	config := &j.conn.server.config
+	s.Deadline = time.Now().Add(max(config.Store.Timeout(), config.RunTime+config.RetryTime))
 	s.Run, s.Scout = j.run, j.scout
 	s.Done = func(err error) {
 		j.ctx = nil

@@ -17,8 +17,13 @@ type Store interface {
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// StartInternal is Start for requests that scripts of several users share. It checks no rights.
-	StartInternal(r *kvpb.Request, respond func(*kvpb.Response))
+	// Timeout is how long Start tries. A command that takes several requests has no more time.
+	Timeout() time.Duration
+	// StartUntil is Start with an earlier deadline.
+	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
+	// StartInternal is Start for requests of one hash that scripts of several users share. It checks no
+	// rights. Of the options it takes Until and FailFast.
+	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16.
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.

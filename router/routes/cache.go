@@ -117,21 +117,33 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 		}
 		r.setGeneration(hint.Generation)
 		r.Leader, r.Term = leader, hint.Term
+		r.Leaderless = false
 		return true
 	})
 }
 
 // Confirm records that a store responded as leader although the route used named another.
 // Responses carry no term. But if the cached term had a known leader, this store leads a later
-// term, so only a later term may override it.
+// term, so only a later term may override it. It also ends MarkLeaderless.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
-	if was.Leader == leader {
+	if was.Leader == leader && !was.Leaderless {
 		return
 	}
 	c.amend(was.Shard, func(r *Route) bool {
 		unchanged := r.SameLeader(was)
 		r.Leader = leader
+		r.Leaderless = false
 		return unchanged
+	})
+}
+
+// MarkLeaderless records that a request has looked for the shard's leader in vain. Confirm and news of a
+// leader take that back.
+func (c *Cache) MarkLeaderless(was *Route) {
+	c.amend(was.Shard, func(r *Route) bool {
+		changed := !r.Leaderless && r.SameLeader(was)
+		r.Leaderless = true
+		return changed
 	})
 }
 

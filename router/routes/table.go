@@ -40,6 +40,8 @@ type Route struct {
 	// Leader is zero if unknown.
 	Leader ident.StoreID
 	Term   uint64
+	// Leaderless is set if requests have looked for a leader in vain, and none has found one since.
+	Leaderless bool
 }
 
 // Find returns the route of a key.
@@ -176,6 +178,7 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 	// A hint may be newer than the placement driver's update.
 	if old != nil && !newer(next.Epoch.Generation, next.Term, next.Leader, old) {
 		next.Leader, next.Term = old.Leader, old.Term
+		next.Leaderless = old.Leaderless
 		next.setGeneration(max(next.Epoch.Generation, old.Epoch.Generation))
 	}
 	return next

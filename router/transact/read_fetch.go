@@ -39,7 +39,8 @@ func (f *fetch) add(key, op []byte) position {
 }
 
 func (f *fetch) send(t *Txn, r *kvpb.FetchRequest) {
-	f.step = t.send(&Step{Request: &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: r}}, Pin: parts.PinOf(f.route), Deadline: t.call.Deadline})
+	request := &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: r}}
+	f.step = t.send(&Step{Request: request, Pin: parts.PinOf(f.route), Deadline: t.call.Deadline, FailFast: t.call.FailFast})
 }
 
 func (f *fetch) lacksValues() bool {

@@ -25,7 +25,8 @@ func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 		}
 		r = t.wide()
 	}
-	return single{t.send(&Step{Request: &kvpb.Request{Call: r.Call, Session: t.session}, Pin: parts.PinOf(route), Deadline: t.call.Deadline})}
+	r = &kvpb.Request{Call: r.Call, Session: t.session}
+	return single{t.send(&Step{Request: r, Pin: parts.PinOf(route), Deadline: t.call.Deadline, FailFast: t.call.FailFast && t.doubt == nil})}
 }
 
 func (s single) advance(t *Txn) bool {

@@ -48,8 +48,11 @@ type Step struct {
 	Pin      parts.Pin
 	Hash     partition.Hash
 	Deadline time.Time
-	// NoWait says that BUSY ends the step, because the transaction holds locks (X3).
+	// NoWait says that BUSY or a shard without a leader ends the step, because the transaction holds
+	// locks (X3).
 	NoWait bool
+	// FailFast says that a shard without a leader ends the step, unless it may have taken effect.
+	FailFast bool
 	// FirstTry may be set by the sender before Answered, if no earlier try can have taken effect.
 	FirstTry bool
 

@@ -3,6 +3,7 @@ package transact
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -35,6 +36,11 @@ type Options struct {
 	// MaxAborts ends the transaction with BUSY once so many attempts have met a lock (X18). Zero means
 	// no limit but the deadline.
 	MaxAborts int
+	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no
+	// leader, unless it may have taken effect (X26).
+	FailFast bool
+	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
+	Until time.Time
 }
 
 // Result is how a transaction has ended.
@@ -79,6 +85,8 @@ type Txn struct {
 	pauses   int
 	// failedReads counts the reads that found a key changed. maxReads ends reading without locks.
 	failedReads int
+	// cannotWait is set if a shard has refused the read of a leaderWait. An attempt shows whether that matters.
+	cannotWait bool
 
 	// lastErr is the refusal to report if the time runs out.
 	lastErr *kvpb.ErrorDetail
@@ -147,6 +155,9 @@ func (t *Txn) plan() phase {
 	if route, oneHash := t.onlyShard(); route != nil {
 		return t.beginSingle(route, oneHash)
 	}
+	if key := t.leaderless(); key != nil {
+		return t.beginLeaderWait(key)
+	}
 	return t.beginAttempt()
 }
 
@@ -200,7 +211,7 @@ func (t *Txn) stepDeadline() time.Time {
 
 // retry lets another phase follow after a pause, or fails if no time is left for one.
 func (t *Txn) retry(why *kvpb.ErrorDetail) {
-	if t.answered {
+	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
 		return
 	}
 	// A phase that the deadline has cut short says less than the refusals before it.
