@@ -107,6 +107,7 @@ func TestAUserEvictsOnlyItsOwnScripts(t *testing.T) {
 	ann, bob := dialAs(t, addr, "ann"), dialAs(t, addr, "bob")
 	for _, add := range []func(source string) []string{
 		func(source string) []string { return []string{"eval", source, "0"} },
+		func(source string) []string { return []string{"script", "load", source} },
 	} {
 		bobs, anns := "return 1 --"+add("")[0], "return 2 --"+add("")[0]
 		bob.Do(add(bobs)...)

@@ -38,7 +38,7 @@ func (c *sharedScripts) add(owner string, source []byte, load bool) (*compiledSc
 	}
 	compiled, err := c.compile(s)
 	if err == nil && load {
-		c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_LOAD_SCRIPT, Payload: s.source})
+		c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_LOAD_SCRIPT, Payload: s.source, Owner: owner})
 	}
 	return compiled, err
 }
@@ -118,7 +118,7 @@ func (s *Server) runScriptOp(op *relaypb.Op) *relaypb.Result {
 	case relaypb.Verb_VERB_LOAD_SCRIPT:
 		if cached, _ := s.scripts.get(script.SHA(op.Payload)); !cached.loaded {
 			cached.source = bytes.Clone(op.Payload)
-			cached.loaded = true
+			cached.loaded, cached.owner = true, op.Owner
 			s.scripts.put(cached)
 		}
 	case relaypb.Verb_VERB_HAS_SCRIPT:
