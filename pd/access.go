@@ -34,7 +34,7 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	if err != nil {
 		return nil, err
 	}
-	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record())}, nil
+	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true}, nil
 }
 
 // ExportAccess implements pdpb.AccessServer.
@@ -67,7 +67,7 @@ func (a *accessService) WhoAmI(ctx context.Context, _ *pdpb.WhoAmIRequest) (*pdp
 
 // SetAccess implements pdpb.AccessServer.
 func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessRequest) (*pdpb.SetAccessResponse, error) {
-	resp := &pdpb.SetAccessResponse{}
+	resp := &pdpb.SetAccessResponse{KnowsStorageQuotas: true}
 	t, err := a.change(ctx, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
 		stored, next := current.Record(), req.Policy
 		resp.Revision = stored.Revision
@@ -82,6 +82,9 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		}
 		if err := access.Unredact(next, stored); err != nil {
 			return nil, meta.Refuse("%v", err)
+		}
+		if !req.KnowsStorageQuotas {
+			access.KeepStorageQuotas(next, stored)
 		}
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
@@ -159,15 +162,21 @@ func (s *Server) storeAccess(t *term, next *pdpb.AccessPolicy) error {
 		}
 		return err
 	}
-	t.policy.Store(access.Compile(next))
+	t.setPolicy(next)
 	t.routes.notify()
 	return nil
+}
+
+func (t *term) setPolicy(record *pdpb.AccessPolicy) {
+	t.policy.Store(access.Compile(record))
+	t.withView(func(v *cluster.View) { v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0) })
 }
 
 func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	var at level.Level
 	var routers []*pdpb.RouterReport
-	t.withView(func(v *cluster.View) { at, routers = v.Level(), v.Routers() })
+	var tooOld []string
+	t.withView(func(v *cluster.View) { at, routers, tooOld = v.Level(), v.Routers(), v.TooOldForStorageQuotas() })
 	if at < meta.AccessLevel {
 		return fmt.Errorf("users, roles and quotas need feature level %d, and the cluster is at level %d: see miructl cluster level", meta.AccessLevel, at)
 	}
@@ -178,6 +187,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 		if i := slices.IndexFunc(routers, ignoresUsers); i >= 0 {
 			return fmt.Errorf("router %s is too old to check users: upgrade or stop it", routers[i].GrpcAddr)
 		}
+	}
+	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
+		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
 	}
 	return access.Validate(next)
 }

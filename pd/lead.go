@@ -28,7 +28,8 @@ func (s *Server) lead(ctx context.Context) error {
 
 // leadOnce returns when the term that it won is over.
 func (s *Server) leadOnce(ctx context.Context) error {
-	metaTerm, err := meta.Campaign(ctx, s.etcd, meta.Candidate{Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest}, s.config.LeaseTTL)
+	self := meta.Candidate{Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest, KnowsStorageQuotas: true}
+	metaTerm, err := meta.Campaign(ctx, s.etcd, self, s.config.LeaseTTL)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,9 @@ func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View,
 func driversOf(e *meta.Election) []cluster.Process {
 	var drivers []cluster.Process
 	for i, c := range e.All {
-		drivers = append(drivers, cluster.Process{Name: "placement driver " + c.Addr, Start: e.Began(i), Newest: level.Of(c.Newest)})
+		drivers = append(drivers, cluster.Process{
+			Name: "placement driver " + c.Addr, Start: e.Began(i), Newest: level.Of(c.Newest), KnowsStorageQuotas: c.KnowsStorageQuotas,
+		})
 	}
 	return drivers
 }

@@ -75,7 +75,7 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
 	t.warnOfOtherSettings(s.config)
-	t.policy.Store(access.Compile(policy))
+	t.setPolicy(policy)
 	if s.config.AdminPasswordFile != "" && !policy.Enabled {
 		t.log.Warn("ignoring --admin-password-file, which applies only at cluster creation; run miructl auth enable")
 	}

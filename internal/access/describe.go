@@ -60,7 +60,8 @@ func ids(secrets []*pdpb.Secret) (all []string) {
 }
 
 func describeQuota(q *pdpb.Quota) string {
-	return fmt.Sprintf("requests=%d bytes=%d keys=%d watches=%d", q.GetRequestsPerSecond(), q.GetBytesPerSecond(), q.GetKeys(), q.GetWatches())
+	return fmt.Sprintf("requests=%d bytes=%d keys=%d watches=%d storage=%d",
+		q.GetRequestsPerSecond(), q.GetBytesPerSecond(), q.GetKeys(), q.GetWatches(), q.GetStorageBytes())
 }
 
 // DescribeGrants writes each grant like `read,write on keys "app/"*`.

@@ -38,6 +38,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findReplicas()...)
 	all = append(all, v.findSharedAddresses()...)
 	all = append(all, v.findLostRouters(now)...)
+	all = append(all, v.findIgnoredQuotas()...)
 	all = append(all, v.findRouterLinks(now)...)
 	all = append(all, v.findStoreLinks(now)...)
 	if more := len(all) - maxIssues; more > 0 {

@@ -31,6 +31,8 @@ type Process struct {
 	Start uint64
 	// Newest is the highest level that it supports; zero if it is not connected.
 	Newest level.Level
+	// KnowsStorageQuotas is set only for placement drivers.
+	KnowsStorageQuotas bool
 }
 
 // Level is the cluster's feature level.

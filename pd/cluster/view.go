@@ -93,6 +93,8 @@ type View struct {
 	// attachments counts routers attached so far.
 	attachments Attachment
 	roster      map[RouterID]rosterEntry
+	// hasStorageQuotas is set if the access policy has one.
+	hasStorageQuotas bool
 	// contacts holds the time of the latest contact of each kind with other clusters.
 	contacts map[contact]time.Time
 

@@ -19,6 +19,8 @@ type Candidate struct {
 	Addr string `json:"addr"`
 	// Newest is the highest feature level that it supports; zero means 1.
 	Newest level.Level `json:"newest_level,omitempty"`
+	// KnowsStorageQuotas is unset by a driver that cannot read an access policy with one.
+	KnowsStorageQuotas bool `json:"knows_storage_quotas,omitempty"`
 }
 
 // Election is the state of the election as etcd last told it.

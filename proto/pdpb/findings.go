@@ -8,6 +8,7 @@ const (
 	FindingStoreMissing = "store_missing"
 	FindingRouterLost   = "router_lost"
 	FindingTxnStuck     = "txn_stuck"
+	FindingQuotaIgnored = "quota_ignored"
 
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"
