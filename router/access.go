@@ -119,16 +119,3 @@ func charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
 func chargeCall(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
 	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
 }
-
-// countKeys implements guard.Counter. It takes none of the clients' scan slots.
-func (s *server) countKeys(ctx context.Context, of guard.Span, limit uint64) (n uint64, err error) {
-	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, Limit: limit, KeysOnly: true}
-	err = s.mergeShards(ctx, r, func(m *merge) error {
-		for ; ; n++ {
-			if record, err := m.pop(); record == nil || err != nil {
-				return err
-			}
-		}
-	})
-	return n, err
-}

@@ -81,7 +81,8 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_BUSY, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusTooManyRequests, "TRYAGAIN", RouterRetries,
-		"A queue of the router or store is full, RocksDB stalls writes, a disk is almost full, transactions kept a key locked, or a quota of requests or bytes per second is used up.",
+		"A queue of the router or store is full, RocksDB stalls writes, a disk is almost full, transactions kept a key locked, " +
+			"a quota of requests or bytes per second is used up, or writes wait for a count of stored bytes.",
 		"Retry after the detail's `retry_after_ms`: a router returns its own refusals at once. If it persists, reduce the load or add stores.",
 	},
 	{
@@ -209,7 +210,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_QUOTA_EXCEEDED, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusInsufficientStorage, "OOM", NoRetry,
-		"The user or the cluster has reached its quota of keys.",
-		"Delete keys, or ask an administrator to raise the quota.",
+		"The user or the cluster has reached its quota of keys or of storage.",
+		"Delete data, or ask an administrator to raise the quota.",
 	},
 }

@@ -16,7 +16,7 @@ const clusterAccount = ""
 type account struct {
 	owner           string // for messages
 	requests, bytes *bucket
-	keys            *keyQuota
+	data            *dataQuota
 	watches         uint64       // over all routers; zero is no limit
 	auditedAt       atomic.Int64 // Unix time of the last refusal; each second has one audit line
 }
@@ -31,12 +31,12 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 		}
 		a.requests = old.requests.withRate(q.RequestsPerSecond)
 		a.bytes = old.bytes.withRate(q.BytesPerSecond)
-		switch {
-		case q.Keys == 0:
-		case old.keys != nil && old.keys.limit == q.Keys && reflect.DeepEqual(old.keys.spans, spans):
-			a.keys = old.keys
+		switch limit := (amount{q.Keys, q.StorageBytes}); {
+		case limit == amount{}:
+		case old.data != nil && old.data.limit == limit && reflect.DeepEqual(old.data.spans, spans):
+			a.data = old.data
 		default:
-			a.keys = &keyQuota{limit: q.Keys, spans: spans}
+			a.data = newDataQuota(limit, spans)
 		}
 		accounts[name] = a
 	}
@@ -54,7 +54,7 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 // accountsFor returns the accounts that requests are charged to.
 func (s *state) accountsFor(names ...string) (found []*account) {
 	for _, name := range names {
-		if a := s.accounts[name]; a != nil && (a.requests != nil || a.bytes != nil || a.keys != nil) {
+		if a := s.accounts[name]; a != nil && (a.requests != nil || a.bytes != nil || a.data != nil) {
 			found = append(found, a)
 		}
 	}

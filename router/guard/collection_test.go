@@ -1,14 +1,9 @@
 package guard_test
 
 import (
-	"context"
-	"log/slog"
 	"testing"
-	"testing/synctest"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -36,16 +31,4 @@ func TestAnOpNeedsTheRightsOfWhatItDoes(t *testing.T) {
 		expect(t, c, want.writer, ops("w", code)...)
 		expect(t, c, allowed, ops("a", code)...)
 	}
-}
-
-func TestAtTheKeyQuotaCollectionsOnlyShrink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g, c := enforcing(policy("secret", &pdpb.Quota{Keys: 10}))
-		go g.CountKeys(t.Context(), func(context.Context, guard.Span, uint64) (uint64, error) { return 10, nil }, slog.New(slog.DiscardHandler))
-		synctest.Wait()
-		expect(t, c, full, ops("a", collection.HSet)...)
-		expect(t, c, full, ops("a", collection.Load)...)
-		expect(t, c, allowed, ops("a", collection.HDel)...)
-		expect(t, c, allowed, ops("a", collection.HGet)...)
-	})
 }

@@ -17,7 +17,10 @@
 //	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go
 //	the cost of password hashes; how many may wait  internal/access/secret.go; authenticator.go there
-//	quotas of requests and bytes; of keys           rates.go; keys.go
+//	quotas of requests and bytes                    rates.go
+//	what a quota of keys or storage refuses         data.go; shard/write/growth.go
+//	when their data is counted                      data_count.go
+//	what may be written between two counts          data_uncounted.go
 //	the quota of watches                            watch_quota.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)

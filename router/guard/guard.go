@@ -28,6 +28,7 @@ type Guard struct {
 	now           func() time.Time
 	born          time.Time
 	refusals      *prometheus.CounterVec
+	failedCounts  prometheus.Counter
 
 	replacing sync.Mutex // held while state is replaced
 	state     atomic.Pointer[state]
@@ -40,6 +41,7 @@ type Guard struct {
 type state struct {
 	policy   *access.Policy      // nil until a driver has sent one
 	accounts map[string]*account // of the users, and the cluster, that have a quota
+	counted  []*account          // those with a quota of keys or storage
 	open     *view               // of all callers while authentication is off
 	logins   logins
 	outdated bool          // see LimitAge
@@ -52,6 +54,8 @@ const (
 	causeRights      = "rights"
 	causeRate        = "rate_quota"
 	causeKeys        = "key_quota"
+	causeStorage     = "storage_quota"
+	causeUncounted   = "storage_uncounted"
 	causeWatches     = "watch_quota"
 )
 
@@ -61,9 +65,12 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 	g.refusals = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_access_refusals_total", Help: "Requests refused for their credentials, rights or quotas, by cause.",
 	}, []string{"cause"})
-	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys, causeWatches} {
+	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys, causeStorage, causeUncounted, causeWatches} {
 		g.refusals.WithLabelValues(cause)
 	}
+	g.failedCounts = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "miruvor_router_quota_count_failures_total", Help: "Counts for a quota of keys or storage that failed, so that the last one stayed in force.",
+	})
 	g.state.Store(&state{replaced: make(chan struct{})})
 	g.routers.Store(1)
 	g.watches.counts = map[string]uint64{}
@@ -93,6 +100,11 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	old, policy := g.state.Load(), access.Compile(record)
 	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})}
 	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}
+	for _, a := range s.accounts {
+		if a.data != nil {
+			s.counted = append(s.counted, a)
+		}
+	}
 	g.state.Store(s)
 	close(old.replaced)
 }
@@ -136,7 +148,7 @@ func (g *Guard) Register(r prometheus.Registerer) {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_" + name, Help: help}, value)
 	}
-	r.MustRegister(g.refusals,
+	r.MustRegister(g.refusals, g.failedCounts,
 		gauge("access_age_seconds", "Time since the placement driver confirmed users and roles; -1 before it did.",
 			func() float64 { return g.Age().Seconds() }),
 		gauge("access_revision", "Revision of the users and roles in force; -1 before the first.", func() float64 {

@@ -245,11 +245,15 @@ func TestAKeyQuotaFollowsTheCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, c := enforcing(policy("secret", &pdpb.Quota{Keys: 10}))
 		var perSpan atomic.Int64 // ann may write two spans
-		go g.CountKeys(t.Context(), func(context.Context, guard.Span, uint64) (uint64, error) {
-			if n := perSpan.Load(); n >= 0 {
-				return uint64(n), nil
+		go g.CountKeys(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+			n := perSpan.Load()
+			if n < 0 {
+				return errors.New("no quorum")
 			}
-			return 0, errors.New("no quorum")
+			for range n {
+				visit(nil, 0)
+			}
+			return nil
 		}, slog.New(slog.DiscardHandler))
 		for _, step := range []struct {
 			keys int64

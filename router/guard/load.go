@@ -137,10 +137,10 @@ const throttledFor = 10 * time.Second
 
 // QuotaUsage is the state of a quota at this router. A limit of zero is not set.
 type QuotaUsage struct {
-	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys uint64
-	// Keys is the last count, which stops at MaxKeys.
-	Keys      uint64
-	Throttled bool
+	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64
+	// Keys and StorageBytes are the last count, which stops at twice their limits.
+	Keys, StorageBytes uint64
+	Throttled          bool
 }
 
 // QuotaUsage returns the quotas in force by user. The cluster's has the empty name.
@@ -154,8 +154,9 @@ func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 		if a.bytes != nil {
 			u.MaxBytesPerSecond = a.bytes.perSecond
 		}
-		if a.keys != nil {
-			u.MaxKeys, u.Keys = a.keys.limit, a.keys.counted.Load()
+		if q := a.data; q != nil {
+			u.MaxKeys, u.Keys = q.limit.keys, q.keys.Load()
+			u.MaxStorageBytes, u.StorageBytes = q.limit.bytes, q.bytes.Load()
 		}
 		usage[name] = u
 	}

@@ -83,7 +83,7 @@ func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.E
 			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second, of which this router allows 1/%d: send less, or raise the quota",
 				a.owner, b.perSecond, unit, routers)
 			d.RetryAfterMs = uint32(debt.Milliseconds()) + 1
-			return check{v, c, action}.overQuota(a, causeRate, "", d)
+			return check{view: v, caller: c, action: action}.overQuota(a, causeRate, "", d)
 		}
 	}
 	c.ChargeMore(max(1, keys), bytes)

@@ -14,9 +14,15 @@ import (
 )
 
 // Authorize refuses a request unless the caller has the rights for all its parts, and the
-// quotas of keys allow it. It charges nothing, so a request may be checked twice.
+// quotas of keys and storage allow it. It charges nothing, so a request may be checked twice.
 func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
+	return c.AuthorizeMove(action, r, NoMove)
+}
+
+// AuthorizeMove is Authorize for a request that may be part of a move.
+func (c *Caller) AuthorizeMove(action string, r *kvpb.Request, move Move) *kvpb.ErrorDetail {
 	k := c.begin(action)
+	k.move = move
 	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
 		return nil
 	}
@@ -102,9 +108,12 @@ type check struct {
 	*view
 	caller *Caller
 	action string
+	move   Move
 }
 
-func (c *Caller) begin(action string) check { return check{c.current(), c, action} }
+func (c *Caller) begin(action string) check {
+	return check{view: c.current(), caller: c, action: action}
+}
 
 // rightsByKind judges each kind of request. A test fails if a kind is missing.
 var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetail{
@@ -195,10 +204,10 @@ func (k check) write(call write.Call) *kvpb.ErrorDetail {
 	if reveals(&w) {
 		need |= access.Read
 	}
-	if d := k.key(need, w.Key); d != nil || len(k.accounts) == 0 || !mayCreate(&w) {
+	if d := k.key(need, w.Key); d != nil || len(k.accounts) == 0 {
 		return d
 	}
-	return k.roomForKey(w.Key)
+	return k.roomFor(&w)
 }
 
 // reveals reports whether the result of a write can show the stored value, as a failed
@@ -213,17 +222,6 @@ func reveals(w *write.Write) bool {
 	default:
 		return true
 	}
-}
-
-// mayCreate reports whether the quota of keys refuses a write. It refuses every op that can add
-// elements, and no op that only removes them (C24).
-func mayCreate(w *write.Write) bool {
-	if w.Op == command.Collection {
-		return collection.CodeOf(w.Value).Grows()
-	}
-	_, byValue := w.Condition.GetIs().(*kvpb.Condition_Value)
-	mustExist := byValue || w.Condition.GetPresent() || w.Condition.GetVersion() != 0
-	return !mustExist && w.Op != command.Delete && w.Op != command.Expire
 }
 
 func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {

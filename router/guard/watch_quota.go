@@ -36,7 +36,7 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	d = kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has reached its quota of %d watches, of which this router allows %d: close some, or raise the quota",
 		full.owner, full.watches, full.watchesAt(routers))
 	d.RetryAfterMs = uint32(watchRetryAfter.Milliseconds())
-	return nil, check{v, c, action}.overQuota(full, causeWatches, "", d)
+	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
 }
 
 // watchesAt is the part of the quota that one of some routers allows. It is rounded up.

@@ -90,10 +90,12 @@ func addKey(to, from *loadpb.KeyLoad) {
 	to.Users = append(to.Users, from.Users...)
 }
 
-// addUsage does not add up the keys, because each router counts all of them.
+// addUsage does not add up the keys and their bytes, because each router counts all of them.
 func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
 	to.Keys = max(to.Keys, from.Keys)
+	to.StorageBytes = max(to.StorageBytes, from.StorageBytes)
+	to.QuotaStorageBytes = max(to.QuotaStorageBytes, from.QuotaStorageBytes) // an older router reports none
 	to.Throttled = to.Throttled || from.Throttled
 }
 

@@ -104,5 +104,6 @@ func usageOf(user string, t *loadpb.Traffic, q guard.QuotaUsage) *loadpb.Usage {
 	return &loadpb.Usage{
 		User: user, Traffic: t, Keys: q.Keys, Throttled: q.Throttled,
 		QuotaRequestsPerSecond: q.MaxRequestsPerSecond, QuotaBytesPerSecond: q.MaxBytesPerSecond, QuotaKeys: q.MaxKeys,
+		StorageBytes: q.StorageBytes, QuotaStorageBytes: q.MaxStorageBytes,
 	}
 }

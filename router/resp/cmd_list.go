@@ -179,6 +179,9 @@ func (p *planner) moveElement(keys [][]byte, from, to listEnd, timeout [][]byte)
 		if err != nil || element.IsNull() {
 			return element, err
 		}
+		if err := k.moveTo(destination); err != nil {
+			return nullValue, err
+		}
 		// The push comes first, or a list of one element that moves within itself would lose its expiry.
 		if _, err := k.run(destination, collection.Op{Code: to.push, Args: [][]byte{element.Bytes}}); err != nil {
 			return nullValue, err

@@ -75,7 +75,7 @@ func (x *execution) plan(c *conn, queue []invocation) ([]keyRequest, reply) {
 func (x *execution) planStep(c *conn, in invocation) (s step) {
 	switch {
 	case in.cmd.plan != nil:
-		s = planRequests(in)
+		s = (&planner{caller: c.caller}).planStep(in)
 		for _, req := range s.requests {
 			x.keys = req.appendKeys(x.keys)
 			x.needJob = x.needJob || req.derive != nil || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
@@ -102,9 +102,6 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 	}
 	return s
 }
-
-// planRequests plans a command that has a plan.
-func planRequests(in invocation) step { return new(planner).planStep(in) }
 
 // planStep plans a command with a planner that has no requests.
 func (p *planner) planStep(in invocation) step {

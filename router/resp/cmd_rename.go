@@ -22,6 +22,9 @@ func planRename(replace bool) planFunc {
 	return func(p *planner, args [][]byte) reply {
 		from, to := args[1], args[2]
 		return p.compose(keysReadByCopy(args, replace), args[1:3], func(k *composer) (collection.Value, error) {
+			if err := k.moveTo(to); err != nil {
+				return nullValue, err
+			}
 			found, copied, err := k.copyKey(from, to, replace)
 			if copied && err == nil {
 				err = k.del(from)

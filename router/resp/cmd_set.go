@@ -70,6 +70,9 @@ func planSMove(p *planner, args [][]byte) reply {
 		if err != nil || bytes.Equal(from, to) {
 			return present, err
 		}
+		if err := k.moveTo(to); err != nil {
+			return nullValue, err
+		}
 		removed, err := k.run(from, collection.Op{Code: collection.SRem, Args: member})
 		if err != nil || removed.Int == 0 {
 			return removed, err

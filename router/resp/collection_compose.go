@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -27,6 +28,7 @@ type composer struct {
 	began time.Time // of the run
 	// used has the keys of the run that count towards quotas, and whether they were written.
 	used map[string]bool
+	move guard.Move // see moveTo
 }
 
 // commandError is an error reply.
@@ -61,7 +63,7 @@ func (p *planner) compose(reads, writes [][]byte, f func(*composer) (collection.
 	standIn := p.requests[first+1]
 	p.requests[first] = keyRequest{request: standIn.request, key: standIn.key, derive: func(j *job) (*kvpb.Response, error) {
 		k.job, k.began = j, time.Now()
-		k.used = map[string]bool{}
+		k.used, k.move = map[string]bool{}, guard.NoMove
 		response, err := k.execute(f)
 		j.unpaid += max(0, len(k.used)-len(reads)-len(writes))
 		return response, err
@@ -91,6 +93,11 @@ func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
 	req, errText := opRequest(key, &op)
 	if errText != "" {
 		return nullValue, commandError(errText)
+	}
+	if checksConsumer(k.job.conn.caller, &op) {
+		if err := k.permitConsumer(key, &op); err != nil {
+			return nullValue, err
+		}
 	}
 	response, err := k.do(&req)
 	if err != nil {
@@ -170,6 +177,7 @@ func (k *composer) plan(add func(*planner)) (*kvpb.Response, error) {
 
 func (k *composer) do(req *keyRequest) (*kvpb.Response, error) {
 	j := k.job
+	req.move = k.move
 	if err := k.checkTime(); err != nil {
 		return nil, err
 	}

@@ -24,6 +24,9 @@ func (p *planner) op(key []byte, op collection.Op) reply {
 		p.refusal = errText
 		return fails(errText)
 	}
+	if checksConsumer(p.caller, &op) {
+		return p.composeOp(key, op)
+	}
 	p.requests = append(p.requests, req)
 	return replyOp
 }

@@ -259,7 +259,7 @@ func (c *conn) dispatch(q request) {
 		return
 	}
 	c.recordCommand(cmd)
-	c.planner.name = cmd.name
+	c.planner.name, c.planner.caller = cmd.name, c.caller
 	c.planner.refusal = ""
 	if errText := c.chargePlan(cmd, &q); errText != "" { // first, because a check of rights may plan
 		c.reject(q, errText)

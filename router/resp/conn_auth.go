@@ -163,7 +163,7 @@ func (c *conn) permitCommand(cmd *command) string {
 // permitRequests checks all requests of a command before one starts, so a refusal has no effect.
 func (c *conn) permitRequests(name string, requests []keyRequest) string {
 	for i := range requests {
-		if d := c.caller.Authorize(name, requests[i].request); d != nil {
+		if d := c.caller.AuthorizeMove(name, requests[i].request, requests[i].move); d != nil {
 			return refusalText(d)
 		}
 	}

@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -14,7 +15,8 @@ const (
 
 // planner collects the requests of one command.
 type planner struct {
-	name     string // of the command, for its errors
+	name     string        // of the command, for its errors
+	caller   *guard.Caller // nil if the plan only serves to check rights
 	requests []keyRequest
 	// refusal is set if a write is invalid.
 	refusal string
@@ -45,6 +47,7 @@ type keyRequest struct {
 	wholeTag      bool           // a transaction or job, which is ordered by tags; see tagOrder
 	anyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
 	derivesKeys   bool           // derive may use keys that its command does not name
+	move          guard.Move     // see composer.moveTo
 	group         *keyGroup      // if set, it takes effect together with the other requests of its command
 	job           *job           // instead of a request
 	known         *kvpb.Response // the response, if no store is needed to know it

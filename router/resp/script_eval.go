@@ -174,7 +174,7 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	case cmd.plan == nil:
 		cmd.local(s.conn, w, args)
 	default:
-		step := scratch.plan(in)
+		step := scratch.plan(s.conn.caller, in)
 		if errText := j.permit(cmd.name, step.requests...); errText != "" {
 			w.fail(errText)
 			return nil

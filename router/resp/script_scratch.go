@@ -1,6 +1,10 @@
 package resp
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/miruvor/miruvor/router/guard"
+)
 
 // maxScratchBytes bounds the reply buffer of a callScratch that is reused.
 const maxScratchBytes = 4 << 10
@@ -14,9 +18,10 @@ type callScratch struct {
 
 var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
 
-// plan is planRequests. The step is valid until the next call.
-func (s *callScratch) plan(in invocation) *step {
+// plan is planStep. The step is valid until the next call.
+func (s *callScratch) plan(caller *guard.Caller, in invocation) *step {
 	s.reset()
+	s.planner.caller = caller
 	planned := s.planner.planStep(in)
 	s.step.requests, s.step.reply = planned.requests, planned.reply
 	return &s.step
@@ -24,6 +29,7 @@ func (s *callScratch) plan(in invocation) *step {
 
 func (s *callScratch) reset() {
 	s.planner.reset()
+	s.planner.caller = nil
 	responses := s.step.responses
 	if cap(responses) > window {
 		responses = nil

@@ -12,12 +12,12 @@ import (
 )
 
 func newQuota(e *env) *cobra.Command {
-	return group("quota", "Limit the requests, bytes, keys and watches of users or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
+	return group("quota", "Limit the requests, bytes, keys, storage and watches of users or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
 }
 
 func newQuotaSet(e *env) *cobra.Command {
 	var cluster bool
-	var requests, bytes, keys, watches uint64
+	var requests, bytes, keys, storage, watches uint64
 	cmd := &cobra.Command{
 		Use: "set [USER]", Short: "Change a quota; 0 removes a limit", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,6 +35,7 @@ func newQuotaSet(e *env) *cobra.Command {
 					RequestsPerSecond: choose("requests", requests, old.GetRequestsPerSecond()),
 					BytesPerSecond:    choose("bytes", bytes, old.GetBytesPerSecond()),
 					Keys:              choose("keys", keys, old.GetKeys()),
+					StorageBytes:      choose("storage", storage, old.GetStorageBytes()),
 					Watches:           choose("watches", watches, old.GetWatches()),
 				}
 			}
@@ -54,8 +55,9 @@ func newQuotaSet(e *env) *cobra.Command {
 	cmd.Flags().Uint64Var(&requests, "requests", 0, "`requests` per second")
 	cmd.Flags().Uint64Var(&bytes, "bytes", 0, "`bytes` per second, such as 20MiB")
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "`number` of keys")
+	cmd.Flags().Uint64Var(&storage, "storage", 0, "`bytes` of stored keys, values and elements, such as 1GiB")
 	cmd.Flags().Uint64Var(&watches, "watches", 0, "`number` of open watches")
-	cmd.MarkFlagsOneRequired("requests", "bytes", "keys", "watches")
+	cmd.MarkFlagsOneRequired("requests", "bytes", "keys", "storage", "watches")
 	return cmd
 }
 
@@ -65,6 +67,7 @@ type quotaView struct {
 	Bytes    uint64 `json:"bytes_per_second"`
 	Keys     uint64 `json:"keys"`
 	Watches  uint64 `json:"watches"`
+	Storage  uint64 `json:"storage_bytes"`
 }
 
 func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
@@ -77,13 +80,14 @@ func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 		return shown
 	}
 	for _, u := range append([]*pdpb.User{{Quota: p.Quota}}, p.Users...) {
-		v := quotaView{u.Name, u.Quota.GetRequestsPerSecond(), u.Quota.GetBytesPerSecond(), u.Quota.GetKeys(), u.Quota.GetWatches()}
+		v := quotaView{u.Name, u.Quota.GetRequestsPerSecond(), u.Quota.GetBytesPerSecond(), u.Quota.GetKeys(), u.Quota.GetWatches(), u.Quota.GetStorageBytes()}
 		quotas = append(quotas, v)
 		rows = append(rows, table.Row{
 			cmp.Or(v.User, "(cluster)"), limit(v.Requests, v.Requests), limit(v.Bytes, bytesText(v.Bytes)), limit(v.Keys, v.Keys), limit(v.Watches, v.Watches),
+			limit(v.Storage, bytesText(v.Storage)),
 		})
 	}
 	return e.show(cmd, map[string]any{"quotas": quotas}, func(out io.Writer) {
-		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches"}, rows, "requests/s", "bytes/s", "keys", "watches")
+		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches", "storage"}, rows, "requests/s", "bytes/s", "keys", "watches", "storage")
 	})
 }

@@ -90,6 +90,8 @@ type usageView struct {
 	QuotaBytes    uint64 `json:"quota_bytes_per_second"`
 	QuotaKeys     uint64 `json:"quota_keys"`
 	Keys          uint64 `json:"keys"`
+	QuotaStorage  uint64 `json:"quota_storage_bytes"`
+	Storage       uint64 `json:"storage_bytes"`
 	Throttled     bool   `json:"throttled"`
 }
 
@@ -168,7 +170,7 @@ func viewKeyName(k *loadpb.Key) keyNameView {
 }
 
 func viewUsage(u *loadpb.Usage) usageView {
-	return usageView{u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond, u.QuotaKeys, u.Keys, u.Throttled}
+	return usageView{u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond, u.QuotaKeys, u.Keys, u.QuotaStorageBytes, u.StorageBytes, u.Throttled}
 }
 
 // show leaves out the tables without rows.
@@ -237,6 +239,7 @@ func (u usageView) row() table.Row {
 	add(u.Reads+u.Writes, u.QuotaRequests, fmt.Sprint(u.QuotaRequests, " requests/s"))
 	add(u.Bytes, u.QuotaBytes, bytesText(u.QuotaBytes)+"/s")
 	add(float64(u.Keys), u.QuotaKeys, fmt.Sprint(u.QuotaKeys, " keys"))
+	add(float64(u.Storage), u.QuotaStorage, bytesText(u.QuotaStorage)+" stored")
 	if u.Throttled {
 		used = append(used, "throttled")
 	}

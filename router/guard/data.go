@@ -1,0 +1,109 @@
+package guard
+
+import (
+	"fmt"
+	"math"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// amount is some keys and their bytes.
+type amount struct{ keys, bytes uint64 }
+
+// dataQuota limits the keys and the bytes in some spans. Stores do not know who wrote a key, and
+// expire keys by themselves, so the router counts by scanning.
+//
+// A write that can add data is refused once a count has reached the limit. Workers must still be able
+// to empty their queues, which can add a little, so those writes pass up to the ceiling. A count ends
+// there.
+type dataQuota struct {
+	limit amount // a zero is not set
+	spans []Span
+
+	keys, bytes atomic.Uint64 // at the last count
+	uncounted   uncounted     // used under a limit of bytes
+}
+
+func newDataQuota(limit amount, spans []Span) *dataQuota {
+	return &dataQuota{limit: limit, spans: spans, uncounted: uncounted{wantsCount: make(chan struct{}, 1), lengths: map[uint64]uint64{}}}
+}
+
+// ceiling is twice the limit.
+func (q *dataQuota) ceiling() amount {
+	twice := func(n uint64) uint64 { return 2 * min(n, math.MaxUint64/2) }
+	return amount{twice(q.limit.keys), twice(q.limit.bytes)}
+}
+
+// reaches reports which of the bounds that are set the last count has reached.
+func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
+	return bound.keys > 0 && q.keys.Load() >= bound.keys, bound.bytes > 0 && q.bytes.Load() >= bound.bytes
+}
+
+// Move says whether a write only stores what its command removes from another key.
+type Move uint8
+
+const (
+	// NoMove is any other write.
+	NoMove Move = iota
+	// MoveToNewKey adds at most a key and its name.
+	MoveToNewKey
+	// MoveToExistingKey adds nothing.
+	MoveToExistingKey
+)
+
+// AtQuota reports whether the caller's user or the cluster has reached its quota of keys or storage.
+// It does not block.
+func (c *Caller) AtQuota() bool {
+	for _, a := range c.accounts() {
+		if a.data == nil {
+			continue
+		}
+		if keys, bytes := a.data.reaches(a.data.limit); keys || bytes {
+			return true
+		}
+	}
+	return false
+}
+
+// accounts returns those of the last check.
+func (c *Caller) accounts() []*account {
+	if v := c.view.Load(); v != nil {
+		return v.accounts
+	}
+	return nil
+}
+
+// roomFor refuses a write that a quota of keys or storage has no room for (C24).
+func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
+	growth := w.Growth()
+	if growth == write.AddsNothing || k.move == MoveToExistingKey {
+		return nil
+	}
+	drains := growth == write.AddsDeliveries || k.move == MoveToNewKey
+	for _, a := range k.accounts {
+		if a.data == nil {
+			continue
+		}
+		limit, reached := a.data.limit, "its quota"
+		keys, bytes := a.data.reaches(limit)
+		if drains {
+			reached = "twice its quota"
+			keys, bytes = a.data.reaches(a.data.ceiling())
+		}
+		var cause, text string
+		switch size := uint64(len(w.Key) + w.Offset() + len(w.Value)); {
+		case keys && growth == write.AddsKeys:
+			cause, text = causeKeys, fmt.Sprintf("has reached %s of %d keys, and this write could add one: delete keys", reached, limit.keys)
+		case bytes:
+			cause, text = causeStorage, fmt.Sprintf("has reached %s of %d stored bytes, and this write could add more: delete data", reached, limit.bytes)
+		case !drains && limit.bytes > 0 && size > limit.bytes:
+			cause, text = causeStorage, fmt.Sprintf("has a quota of %d stored bytes, and this write alone has %d: write less", limit.bytes, size)
+		default:
+			continue
+		}
+		return k.overQuota(a, cause, describeKey(w.Key), kvpb.Detail(kvpb.Reason_REASON_QUOTA_EXCEEDED, "%s %s, or raise the quota", a.owner, text))
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package guard
+
+import (
+	"hash/maphash"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+const (
+	// All routers together admit between two counts the room that the last one has left, up to
+	// maxTrustedRoom, but at least 1/allowancePart of the quota. That also bounds the excess.
+	allowancePart  = 8
+	maxTrustedRoom = 64 << 20
+	// countRetryAfter is how long a client waits for a count.
+	countRetryAfter = 50 * time.Millisecond
+	// maxLengths bounds the strings whose lengths one quota remembers.
+	maxLengths = 16 << 10
+)
+
+// uncounted bounds what this router's writes may have added since the last count of a quota of storage.
+//
+// The router cannot know whether a write adds its bytes or replaces others, so it assumes the worst.
+// That is no ground to call the quota exceeded. Half of the allowance therefore starts a count, and
+// only the whole refuses writes, as BUSY, until that count has ended.
+//
+// A count is sure to see only the writes that had ended when it began, so only those are forgotten.
+type uncounted struct {
+	wantsCount chan struct{} // capacity 1
+
+	mu      sync.Mutex
+	room    uint64 // below the limit, at the last count; zero before the first
+	bytes   uint64
+	settled uint64 // the part of bytes whose writes have ended
+	// lengths has what is counted already for the strings that were written at an offset, by keyHash.
+	// Without it each SETBIT would count as its whole bitmap.
+	lengths map[uint64]uint64
+}
+
+// Growth sums up what some writes may add. The zero value is nothing.
+type Growth struct {
+	bytes   uint64
+	offsets map[uint64]uint64 // the highest of each key, by keyHash
+}
+
+// Add adds the writes of a request.
+func (g *Growth) Add(r *kvpb.Request, move Move) {
+	for w := range request.GrowingWrites(r) {
+		if move != NoMove {
+			g.bytes += uint64(len(w.Key))
+			continue
+		}
+		g.bytes += uint64(w.MaxAdded())
+		if w.Offset() == 0 {
+			continue
+		}
+		if g.offsets == nil {
+			g.offsets = map[uint64]uint64{}
+		}
+		hash := keyHash(w.Key)
+		g.offsets[hash] = max(g.offsets[hash], uint64(w.Offset()))
+	}
+}
+
+// AddDeliveries adds what only the response to a request shows.
+func (g *Growth) AddDeliveries(r *kvpb.Request, response *kvpb.Response) {
+	g.bytes += uint64(request.AddedByDeliveries(r, response))
+}
+
+// keySeed keeps clients from finding keys with one hash.
+var keySeed = maphash.MakeSeed()
+
+func keyHash(key []byte) uint64 { return maphash.Bytes(keySeed, key) }
+
+// Reservation is the growth of writes in flight. A nil one is empty.
+type Reservation struct {
+	caller *Caller
+	parts  []reservedPart
+}
+
+type reservedPart struct {
+	quota *dataQuota
+	bytes uint64
+}
+
+// LimitsStorage reports whether a quota of storage applied at the caller's last check. It does not block.
+func (c *Caller) LimitsStorage() bool {
+	return slices.ContainsFunc(c.accounts(), (*account).limitsStorage)
+}
+
+func (a *account) limitsStorage() bool { return a.data != nil && a.data.limit.bytes > 0 }
+
+// ReserveFor is Reserve for one request.
+func (c *Caller) ReserveFor(action string, r *kvpb.Request) (*Reservation, *kvpb.ErrorDetail) {
+	if !c.LimitsStorage() {
+		return nil, nil
+	}
+	var g Growth
+	g.Add(r, NoMove)
+	return c.Reserve(action, &g)
+}
+
+// Reserve notes writes that are about to be sent, or refuses them with BUSY. The caller must settle
+// the reservation when they have ended. It does not block.
+func (c *Caller) Reserve(action string, g *Growth) (*Reservation, *kvpb.ErrorDetail) {
+	if g.bytes == 0 {
+		return nil, nil
+	}
+	v, r := c.view.Load(), &Reservation{caller: c}
+	for _, a := range c.accounts() {
+		if !a.limitsStorage() {
+			continue
+		}
+		bytes, ok := a.data.reserve(g, uint64(c.guard.routers.Load()))
+		if !ok {
+			r.Settle()
+			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s writes faster than this router can count its quota of %d stored bytes: try again, or raise the quota",
+				a.owner, a.data.limit.bytes)
+			d.RetryAfterMs = uint32(countRetryAfter.Milliseconds())
+			return nil, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
+		}
+		r.parts = append(r.parts, reservedPart{a.data, bytes})
+	}
+	return r, nil
+}
+
+// AddDeliveries adds what only the response to the request shows. It must precede Settle.
+func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) {
+	if r == nil {
+		return
+	}
+	bytes := uint64(request.AddedByDeliveries(req, response))
+	if bytes == 0 {
+		return
+	}
+	for i := range r.parts {
+		p := &r.parts[i]
+		p.bytes += bytes
+		p.quota.addUnasked(bytes, uint64(r.caller.guard.routers.Load()))
+	}
+}
+
+// Settle says that the writes have ended, with or without effect. Further calls do nothing.
+func (r *Reservation) Settle() {
+	if r == nil {
+		return
+	}
+	for _, p := range r.parts {
+		p.quota.uncounted.settle(p.bytes)
+	}
+	r.parts = nil
+}
+
+// reserve admits a growth of any size while some allowance is left, and returns its bytes.
+func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
+	u := &q.uncounted
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.bytes < q.allowance(routers) {
+		bytes, ok = g.bytes+u.extend(g.offsets), true
+	}
+	q.add(bytes, routers)
+	return bytes, ok
+}
+
+func (q *dataQuota) addUnasked(bytes, routers uint64) {
+	q.uncounted.mu.Lock()
+	defer q.uncounted.mu.Unlock()
+	q.add(bytes, routers)
+}
+
+// add needs the lock.
+func (q *dataQuota) add(bytes, routers uint64) {
+	u := &q.uncounted
+	u.bytes += bytes
+	if u.bytes < q.allowance(routers)/2 {
+		return
+	}
+	select {
+	case u.wantsCount <- struct{}{}:
+	default:
+	}
+}
+
+// allowance needs the lock.
+func (q *dataQuota) allowance(routers uint64) uint64 {
+	return max(1, max(q.limit.bytes/allowancePart, min(q.uncounted.room, maxTrustedRoom))/routers)
+}
+
+// extend returns the bytes by which offsets exceed the known lengths, and remembers them. It needs the lock.
+func (u *uncounted) extend(offsets map[uint64]uint64) (bytes uint64) {
+	for hash, offset := range offsets {
+		length, known := u.lengths[hash]
+		if offset <= length {
+			continue
+		}
+		bytes += offset - length
+		if !known && len(u.lengths) >= maxLengths {
+			clear(u.lengths)
+		}
+		u.lengths[hash] = offset
+	}
+	return bytes
+}
+
+func (u *uncounted) settle(bytes uint64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.settled += bytes
+}
+
+// countMark is what a count changes in uncounted when it ends.
+type countMark struct {
+	room, settled uint64
+	// lengths has the keys of uncounted.lengths, with the bytes that the count has found for them.
+	lengths map[uint64]uint64
+}
+
+func (u *uncounted) beginCount() *countMark {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	m := &countMark{room: u.room, settled: u.settled, lengths: map[uint64]uint64{}}
+	for hash := range u.lengths {
+		m.lengths[hash] = 0
+	}
+	return m
+}
+
+func (m *countMark) see(key []byte, bytes uint64) {
+	if len(m.lengths) == 0 {
+		return
+	}
+	hash := keyHash(key)
+	if _, known := m.lengths[hash]; known {
+		m.lengths[hash] = bytes
+	}
+}
+
+func (u *uncounted) endCount(m *countMark) {
+	maps.DeleteFunc(m.lengths, func(_, bytes uint64) bool { return bytes == 0 })
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.room, u.lengths = m.room, m.lengths
+	u.bytes -= m.settled
+	u.settled -= m.settled
+}
