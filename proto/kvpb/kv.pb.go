@@ -453,7 +453,7 @@ const (
 	Reason_REASON_UNAUTHENTICATED Reason = 85
 	// The user lacks a right that the request needs.
 	Reason_REASON_PERMISSION_DENIED Reason = 86
-	// The user or the cluster has reached its quota of keys.
+	// The user or the cluster has reached its quota of keys or of storage.
 	Reason_REASON_QUOTA_EXCEEDED Reason = 87
 )
 
@@ -842,7 +842,9 @@ type Record struct {
 	// The value was left out because the answer would have become too large.
 	ValueOmitted bool `protobuf:"varint,5,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
 	// A collection has no value here, except in a scan with with_pieces.
-	Type          ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
+	Type ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
+	// For routers, with with_sizes: the bytes of the key and its value. Zero if a collection has nodes.
+	Size          uint64 `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -917,6 +919,13 @@ func (x *Record) GetType() ValueType {
 		return x.Type
 	}
 	return ValueType_VALUE_TYPE_STRING
+}
+
+func (x *Record) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
 }
 
 type GetRequest struct {
@@ -6266,7 +6275,9 @@ type ScanPageRequest struct {
 	// page, so the placement driver splits no shard while they are frequent.
 	FirstOfAll bool `protobuf:"varint,80,opt,name=first_of_all,json=firstOfAll,proto3" json:"first_of_all,omitempty"`
 	// Further shards whose records the store may merge into the page. It may also ignore them.
-	Others        *Targets `protobuf:"bytes,81,opt,name=others,proto3" json:"others,omitempty"`
+	Others *Targets `protobuf:"bytes,81,opt,name=others,proto3" json:"others,omitempty"`
+	// Set Record.size. An older store ignores this.
+	WithSizes     bool `protobuf:"varint,90,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6376,6 +6387,13 @@ func (x *ScanPageRequest) GetOthers() *Targets {
 		return x.Others
 	}
 	return nil
+}
+
+func (x *ScanPageRequest) GetWithSizes() bool {
+	if x != nil {
+		return x.WithSizes
+	}
+	return false
 }
 
 // Targets lists shards with their epochs, in ascending order of IDs. The lists have one length.
@@ -9562,14 +9580,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x02is\"%\n" +
 	"\x05Stale\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\xba\x01\n" +
+	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\xce\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x12#\n" +
 	"\rvalue_omitted\x18\x05 \x01(\bR\fvalueOmitted\x12,\n" +
-	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\"\xd7\x01\n" +
+	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x12\n" +
+	"\x04size\x18\x14 \x01(\x04R\x04size\"\xd7\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
@@ -9962,7 +9981,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xdf\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xfe\x02\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -9977,7 +9996,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"with_heads\x18\t \x01(\bR\twithHeads\x12 \n" +
 	"\ffirst_of_all\x18P \x01(\bR\n" +
 	"firstOfAll\x12.\n" +
-	"\x06others\x18Q \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\"_\n" +
+	"\x06others\x18Q \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\x12\x1d\n" +
+	"\n" +
+	"with_sizes\x18Z \x01(\bR\twithSizes\"_\n" +
 	"\aTargets\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
 	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +
