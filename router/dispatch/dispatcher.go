@@ -63,6 +63,7 @@ type Dispatcher struct {
 	admission     admission
 	largeValues   largeValueLimiter
 	largeWrites   *budget.Window
+	turns         *turns
 	writeInterval *writeInterval
 
 	metrics  *metrics
@@ -92,6 +93,7 @@ func New(c Config) *Dispatcher {
 		},
 		largeValues:   largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
 		largeWrites:   budget.NewWindow(writeWindowBytes),
+		turns:         newTurns(),
 		writeInterval: newWriteInterval(c.WriteInterval, c.Stores.Flush),
 		metrics:       newMetrics(c.Metrics),
 		recorder:      cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
@@ -173,11 +175,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
-	if f.isLargeWrite() {
-		f.attemptInWindow()
-		return
-	}
-	f.attempt()
+	f.attemptInTurn()
 }
 
 // admit takes an admission slot. A part that inherits an unknown outcome always gets one, because

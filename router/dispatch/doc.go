@@ -6,7 +6,8 @@
 //  1. The listener validates it (shard/request) and calls Dispatcher.Start with a callback.
 //  2. launch creates a flight: the request with all its attempts. It checks the caller's rights
 //     (guard), numbers the write in the router's session if the client has none, and takes an
-//     admission slot or answers BUSY. A large write then waits for room in a window.
+//     admission slot or answers BUSY. A write that may be costly then waits for its turn, and a large
+//     one for room in a window.
 //  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's
 //     stream (backend). Start returns.
 //  4. The stream hands the result to the flight. After an error, classify decides whether to fail,
@@ -24,7 +25,7 @@
 // its caller divides the part again (package parts).
 //
 // A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine
-// only while it waits for memory.
+// only while it waits for memory or its turn.
 //
 //	to change                                      edit
 //	which errors are retried; the backoff          retry.go
@@ -33,6 +34,7 @@
 //	the longest deadline; its error message        dispatcher.go; deadline.go
 //	when the router answers BUSY                   admission.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
+//	costly writes: their pace; which may be one    turns.go; turns_subjects.go, shard/collection/cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	retries after a split; parts that move         split.go; pinned.go

@@ -90,6 +90,9 @@ type flight struct {
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
+	turn *turn // nil unless the write may be costly
+	cost cost
+
 	// Timing of the last attempt that was sent. The store reports took.
 	roundTrip, took time.Duration
 
@@ -203,6 +206,7 @@ func (f *flight) Settled(c *callstream.Call) {
 		f.roundTrip = c.AnsweredAt.Sub(c.SentAt)
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
 		c.Response.TookUs = 0 // internal; clients measure the total themselves
+		f.cost.take(c.Response)
 		f.handleResponse(c.Response)
 	case callstream.Unsent:
 		f.handleUnsent(c.Cause)
@@ -404,6 +408,10 @@ func (f *flight) finish(r *kvpb.Response) {
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}
+	if f.step == nil { // a step's transaction is charged
+		f.cost.charge(f.caller)
+	}
+	f.leaveTurn(r)
 	f.dispatcher.record(f, r)
 	f.unreserve()
 	f.respond(r)

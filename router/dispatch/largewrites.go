@@ -11,24 +11,33 @@ const writeWindowBytes = 3 << 20
 
 func (f *flight) isLargeWrite() bool { return f.write && f.bytes > budget.FreeBytes }
 
-// attemptInWindow makes the first attempt of a large write once the window has room.
-func (f *flight) attemptInWindow() {
+// attemptWithRoom makes the first attempt, of a large write once the window has room.
+func (f *flight) attemptWithRoom() {
+	bytes := f.bytes + f.turn.createdBytes()
+	if f.write && bytes > budget.FreeBytes {
+		f.attemptInWindow(bytes)
+		return
+	}
+	f.attempt()
+}
+
+func (f *flight) attemptInWindow(bytes int64) {
 	d := f.dispatcher
 	stores := 0
 	if table := d.cache.Table(); table != nil {
 		stores = len(table.Addrs())
 	}
-	if leave := d.largeWrites.TryEnter(f.bytes, stores); leave != nil {
+	if leave := d.largeWrites.TryEnter(bytes, stores); leave != nil {
 		f.holdRoom(leave)
 		f.attempt()
 		return
 	}
 	go func() { // transfers ownership
-		if leave := d.largeWrites.Enter(f.ctx, f.bytes, stores, f.deadline); leave != nil {
+		if leave := d.largeWrites.Enter(f.ctx, bytes, stores, f.deadline); leave != nil {
 			f.holdRoom(leave)
 		} else if f.ctx.Err() == nil {
 			f.fail(d.admission.reject(causeLargeWrites, largeRetryMS,
-				"the write has %d KiB, and waited too long behind other large writes: send fewer at once, or allow more time", f.bytes>>10))
+				"the write has %d KiB, and waited too long behind other large writes: send fewer at once, or allow more time", bytes>>10))
 			return
 		}
 		f.attempt()

@@ -60,6 +60,7 @@ func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}
+	f.leaveTurn(nil)
 	f.dispatcher.release(f)
 	f.unreserve()
 	f.respond(nil)

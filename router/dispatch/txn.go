@@ -68,13 +68,16 @@ func (x *transaction) begin() {
 	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
 }
 
-// noteStep charges a step's values, and lets the slow log show the last step before the result. The
-// run's lock is held.
+// noteStep charges a step's cost and values, and lets the slow log show the last step before the result.
+// The run's lock is held.
 func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
+	f := x.flight
 	if x.answered {
+		step.cost.charge(f.caller)
 		return
 	}
-	f := x.flight
+	f.cost.work += step.cost.work
+	f.cost.createdBytes += step.cost.createdBytes
 	f.attempts = max(f.attempts, step.attempts)
 	f.route, f.store = step.route, step.store
 	f.roundTrip, f.took = step.roundTrip, step.took

@@ -1,0 +1,130 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+const causeCostlyWrites Cause = "costly_writes"
+
+// replicasPerShard is the usual number of stores that a write occupies.
+const replicasPerShard = 3
+
+// attemptInTurn makes the first attempt of an admitted flight, once its turn has come.
+func (f *flight) attemptInTurn() {
+	f.turn = f.newTurn()
+	if f.turn == nil {
+		f.attemptWithRoom()
+		return
+	}
+	at := f.dispatcher.turns.enter(f.turn, f.began, f.deadline)
+	if at == mayStart {
+		f.attemptWithRoom()
+		return
+	}
+	go func() { // transfers ownership
+		if d := f.awaitTurn(at); d != nil {
+			f.fail(d)
+			return
+		}
+		f.attemptWithRoom()
+	}()
+}
+
+// newTurn returns nil if the flight needs none. The router's own writes do not: they commit jobs, whose
+// ops have taken their turn on the router's CPU. Nor does a part whose outcome is unknown.
+func (f *flight) newTurn() *turn {
+	if !f.write || f.ambiguousErr != nil {
+		return nil
+	}
+	targets := appendTargets(nil, f.req)
+	if len(targets) == 0 {
+		return nil
+	}
+	table := f.dispatcher.cache.Table()
+	user, isClient := f.caller.User()
+	if table == nil || !isClient {
+		return nil
+	}
+	for i := range targets {
+		targets[i].resolve(user, table)
+	}
+	return &turn{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
+}
+
+// awaitTurn returns nil when the flight may make an attempt, which fails if the client has gone.
+func (f *flight) awaitTurn(at place) *kvpb.ErrorDetail {
+	t, a, x := f.dispatcher.turns, &f.dispatcher.admission, f.turn
+	if at == inQueue {
+		if d := f.awaitWindow(); d != nil {
+			return d
+		}
+		at = t.enter(x, time.Now(), f.deadline)
+		return f.awaitTurn(at)
+	}
+	if at == turnedAway {
+		wait := time.Until(x.startAt)
+		d := a.reject(causeCostlyWrites, uint32(max(retryMS, (wait-maxFurtherWait).Milliseconds())),
+			"the last such write to this key kept shard %d busy for %v, and costly writes of the shard or of user %s fill the next %v: "+
+				"send fewer, or keep less in one key", x.shard, x.reserved.Round(time.Millisecond), x.user, wait.Round(time.Millisecond))
+		d.Shard = uint64(x.shard)
+		return d
+	}
+	if at == inLanes {
+		select {
+		case <-time.After(time.Until(x.startAt)):
+		case <-f.ctx.Done():
+		}
+		t.endWait(x, time.Now())
+	}
+	return nil
+}
+
+// awaitWindow waits in the queue of a window. It counts among the requests that wait, because the writes
+// before it may be waiting for a shard that is down.
+func (f *flight) awaitWindow() *kvpb.ErrorDetail {
+	t, a, x := f.dispatcher.turns, &f.dispatcher.admission, f.turn
+	if d := a.beginWait(f.ctx, false); d != nil {
+		t.leaveQueue(x)
+		return d
+	}
+	defer a.endWait(f.ctx)
+	select {
+	case <-x.wake:
+		return nil
+	case <-f.ctx.Done():
+		t.leaveQueue(x)
+		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the request")
+	case <-time.After(time.Until(f.deadline)):
+		t.leaveQueue(x)
+		return a.reject(causeCostlyWrites, SlowRetryMS,
+			"earlier writes to this key were still unanswered at the deadline: they take much work, or shard %d is unavailable", x.targets[0].shard)
+	}
+}
+
+// leaveTurn ends the turn of a flight, if it has one. r is nil if the flight has moved.
+func (f *flight) leaveTurn(r *kvpb.Response) {
+	if f.turn != nil {
+		f.dispatcher.turns.leave(f.turn, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
+	}
+}
+
+// cost is what stores have reported for the attempts of a flight.
+type cost struct{ work, createdBytes int }
+
+// take moves the cost out of a response, because it is for routers only.
+func (c *cost) take(r *kvpb.Response) {
+	c.work += int(r.Work)
+	c.createdBytes += int(r.CreatedBytes)
+	r.Work, r.CreatedBytes = 0, 0
+}
+
+func (c cost) charge(to *guard.Caller) {
+	if c == (cost{}) {
+		return
+	}
+	to.ChargeWork(c.work)
+	to.ChargeResponse(c.createdBytes)
+}
