@@ -55,6 +55,7 @@ type Engine struct {
 	snapshots atomic.Int64 // not yet released
 
 	kept          atomic.Int64  // iterators, of all families
+	keptOver      atomic.Int64  // bytes written while some were kept
 	dataIterators atomic.Uint64 // counts their uses
 	cacheFull     atomic.Bool
 

@@ -13,7 +13,7 @@ import (
 // to the family was in progress then, and none has begun since.
 //
 // A kept iterator holds memtables, table files and a block of each level. So all are destroyed every
-// keepFor, their number is bounded, and none is kept while the block cache is full. They do not count
+// keepFor and by boundKept, their number is bounded, and none is kept while the block cache is full. They do not count
 // as holders of the family.
 type keptIterators struct {
 	// commits counts as a counter of hot does.
@@ -116,6 +116,17 @@ func (e *Engine) expireKept() {
 	if e.kept.Load() > 0 {
 		e.eachSpace((*family).destroyKept)
 	}
+}
+
+// boundKept precedes a write. It destroys the kept iterators whenever an eighth of the memtables' budget
+// has been written. Flushed memtables that they hold are thus replaced by no more than that. The caller
+// holds the gate.
+func (e *Engine) boundKept(bytes int64) {
+	if e.kept.Load() == 0 || e.keptOver.Add(bytes) < int64(e.config.DBWriteBufferBytes/8) {
+		return
+	}
+	e.keptOver.Store(0)
+	e.eachSpaceUnderGate((*family).destroyKept)
 }
 
 // beginCommit precedes a write to RocksDB or an ingestion. endCommit follows it, even after a failure.

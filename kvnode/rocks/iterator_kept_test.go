@@ -87,7 +87,10 @@ func TestKeptIteratorsAreBoundedAndReleased(t *testing.T) {
 			defer iterate(t, f, []byte("d"), []byte("e")).Close()
 		}
 	}
-	for _, release := range []func(){e.expireKept, func() { check(t, e.DropSpace(f.space)) }} {
+	writeMuch := func() {
+		commitEach(t, f, between(0, 1), func(b *batch, key []byte) { b.Put(f.space, key, make([]byte, e.config.DBWriteBufferBytes/8)) })
+	}
+	for _, release := range []func(){e.expireKept, writeMuch, func() { check(t, e.DropSpace(f.space)) }} {
 		keepMany()
 		if e.kept.Load() != maxKeptOfFamily {
 			t.Fatalf("%d iterators are kept", e.kept.Load())

@@ -32,7 +32,9 @@ const (
 // memtables would grow to several times the budget. The caller holds the gate.
 func (e *Engine) boundMemtables(b *batch) {
 	interval := int64(min(memtableCheckBytes, e.config.DBWriteBufferBytes/checksPerBudget))
-	if e.unchecked.Add(int64(b.bytes+b.writes*entryOverheadBytes)) < interval {
+	bytes := int64(b.bytes + b.writes*entryOverheadBytes)
+	e.boundKept(bytes)
+	if e.unchecked.Add(bytes) < interval {
 		return
 	}
 	e.startFlushes()
