@@ -6,17 +6,23 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
+// MaxPreviousBytes bounds the values of former records in the response to one batch; beyond it
+// they are left out.
+const MaxPreviousBytes = 8 << 20
+
 // batch applies writes in order; each sees the earlier ones. An atomic batch is rolled back
 // unless all of them are applied.
 func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
 	out := Outcome{Applied: true, Writes: make([]Outcome, len(c.Writes))}
+	var previous previousValues
 	for i := range c.Writes {
 		var err error
 		if out.Writes[i], err = e.one(&c.Writes[i]); err != nil {
 			return Outcome{}, err
 		}
+		previous.add(&out.Writes[i])
 		if c.Atomic && !out.Writes[i].Applied {
 			out.Applied = false
 		}
@@ -29,6 +35,25 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 		return out, nil
 	}
 	return e.rollBackBatch(out)
+}
+
+// previousValues drops the values that a batch cannot return. Its writes could otherwise hold gigabytes
+// of them. Those of failed writes also count by themselves, because a rollback leaves only them.
+type previousValues struct{ allBytes, failedBytes int }
+
+func (p *previousValues) add(out *Outcome) {
+	if out.Previous == nil {
+		return
+	}
+	p.allBytes += len(out.Previous.Value)
+	counted := p.allBytes
+	if !out.Applied {
+		p.failedBytes += len(out.Previous.Value)
+		counted = p.failedBytes
+	}
+	if counted > MaxPreviousBytes {
+		out.OmitValue()
+	}
 }
 
 // rollBackBatch undoes a batch. Only the writes that prevented it keep their results.

@@ -37,6 +37,8 @@ type Outcome struct {
 	// Previous is the former record, if the command requested it or its condition did not hold.
 	// Of a CollectionRead, its value is the reply.
 	Previous *keys.Record
+	// Omitted is the length of the value of Previous if that was dropped, because no response carries it.
+	Omitted uint32
 	// Writes are the outcomes of a Batch, or of the branch that a Txn ran. See Operations.
 	Writes []Outcome
 	// Step is set for TxnPrepare, TxnDecide and TxnAbort, and with the refusal Locked.
@@ -105,9 +107,19 @@ func (o *Outcome) Operations(c *command.Command) []command.Command {
 	return c.Branch(o.Else)
 }
 
-// BytesReturned is the size of the previous values and the replies in the outcome.
+// OmitValue drops the value of Previous. BytesReturned stays the same.
+func (o *Outcome) OmitValue() {
+	if o.Previous == nil || len(o.Previous.Value) == 0 {
+		return
+	}
+	was := *o.Previous
+	o.Omitted, was.Value = uint32(len(was.Value)), nil
+	o.Previous = &was
+}
+
+// BytesReturned is the size of the previous values, omitted or not, and the replies in the outcome.
 func (o *Outcome) BytesReturned() (bytes int) {
-	bytes = len(o.Reply)
+	bytes = len(o.Reply) + int(o.Omitted)
 	if o.Previous != nil {
 		bytes += len(o.Previous.Value)
 	}

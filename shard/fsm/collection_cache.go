@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"sync/atomic"
 
 	"github.com/twmb/murmur3"
 
@@ -20,6 +21,11 @@ type Cache struct {
 	byHash         map[uint64]*cached
 	oldest, newest *cached
 	users          uint64
+
+	// shortLivedBytes is the memory of the machines' lists of short-lived records, which may have half
+	// as much again as the limit. Any goroutine may close a machine.
+	shortLivedBytes atomic.Int64
+	scratch         []byte // see scratchFor
 }
 
 // cached is a head, or a node as the value of a record. Its bytes are shared and never change.
@@ -41,11 +47,23 @@ const (
 
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
-// NewCache returns a cache of up to so many bytes.
+// NewCache returns a cache of up to so many bytes of heads and nodes.
 func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
 
 // Bytes is the memory in use.
 func (c *Cache) Bytes() int { return c.bytes }
+
+// takeForShortLived counts bytes of a list if they fit; negative ones always do. A nil cache has no limit.
+func (c *Cache) takeForShortLived(bytes int) bool {
+	if c == nil {
+		return true
+	}
+	if bytes > 0 && c.shortLivedBytes.Load()+int64(bytes) > int64(c.limit/2) {
+		return false
+	}
+	c.shortLivedBytes.Add(int64(bytes))
+	return true
+}
 
 func (c *Cache) add(e *cached) {
 	c.byHash[e.hash] = e

@@ -66,7 +66,7 @@ func TestADecisionWaitsForAnEntryThatCanKeepItsOutcome(t *testing.T) {
 // C12: the stored outcome of an else branch also has the hash of the comparison that failed.
 func TestAPopAtTheLimitOfAnOutcomeIsKeptOrRefused(t *testing.T) {
 	kept, refused := 0, 0
-	for size := maxOutcomeBytes - 90; size < maxOutcomeBytes-30; size += 3 {
+	for size := MaxOutcomeBytes - 90; size < MaxOutcomeBytes-30; size += 3 {
 		h := listHarness(t)
 		h.applyAlone(pushOf("k", 1, size))
 		decide := decideOf(1, 1, listOp("k", collection.LPop))

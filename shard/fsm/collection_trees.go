@@ -122,8 +122,9 @@ func (m *Machine) flushTrees(b engine.Batch) {
 			if worthKeeping(c.number) {
 				m.cached.keep(c.key[:], keys.Record{Value: c.data})
 			}
-			m.value = keys.AppendNode(m.value[:0], c.version, c.data)
-			b.Put(space, c.key[:], m.value)
+			value := m.scratchFor(len(c.data))
+			*value = keys.AppendNode((*value)[:0], c.version, c.data)
+			b.Put(space, c.key[:], *value)
 		default:
 			b.Put(space, c.key[:], c.data)
 			t.newGarbage = true

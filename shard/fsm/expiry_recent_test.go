@@ -81,7 +81,7 @@ func TestTheListOfShortLivedRecordsIsBoundedAndEmpties(t *testing.T) {
 	for n := range maxShortLived + 10 {
 		h.do(expiringPut(fmt.Sprint(n), 10))
 	}
-	if n := len(h.machine.expiry.shortLived); n != maxShortLived {
+	if n := len(h.machine.expiry.shortLived.records); n != maxShortLived {
 		t.Fatalf("%d records are listed", n)
 	}
 	h.now += 10
@@ -90,7 +90,28 @@ func TestTheListOfShortLivedRecordsIsBoundedAndEmpties(t *testing.T) {
 		h.must(err)
 		h.do(*c)
 	}
-	if s := h.machine.expiry.shortLived; s != nil {
+	if s := h.machine.expiry.shortLived.records; s != nil {
 		t.Errorf("%d records are listed after all were reaped", len(s))
+	}
+}
+
+func TestTheListsOfShortLivedRecordsShareABudget(t *testing.T) {
+	cache := NewCache(2 * 64 * shortLivedRecordBytes)
+	first, second := stepHarness(t), stepHarness(t)
+	listed := func(h *harness) int {
+		h.machine.cached.cache = cache
+		for n := range 100 {
+			h.applyAlone(expiringPut(fmt.Sprint(n), 10))
+		}
+		return len(h.machine.expiry.shortLived.records)
+	}
+	if a, b := listed(first), listed(second); a != 64 || b != 0 {
+		t.Fatalf("%d and %d records are listed", a, b)
+	}
+	first.commit()
+	first.view.Retain() // for the harness
+	first.machine.Close()
+	if n := listed(second); n != 64 {
+		t.Errorf("%d records are listed after the other machine is closed", n)
 	}
 }

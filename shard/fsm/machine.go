@@ -95,8 +95,11 @@ func (m *Machine) Space() engine.Space { return m.view.Space() }
 // View is the machine's view of its space. It does not show the open batch.
 func (m *Machine) View() engine.View { return m.view }
 
-// Close releases the view.
-func (m *Machine) Close() { m.view.Release() }
+// Close releases the view, and the machine's share of the Cache's budget.
+func (m *Machine) Close() {
+	m.view.Release()
+	m.expiry.shortLived.release()
+}
 
 // Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
 // after the last run of a batch. An error is a fault: the store must stop.

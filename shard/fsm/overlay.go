@@ -113,7 +113,13 @@ func (o *overlay) rollback(to int) {
 	}
 }
 
+// usualWrites bounds the memory that stays allocated between batches, like usualTreeChanges.
+const usualWrites = 4096
+
 func (o *overlay) clear() {
+	if cap(o.written) > usualWrites {
+		o.written, o.index = nil, nil
+	}
 	clear(o.written)
 	o.written = o.written[:0]
 	o.mark = 0

@@ -90,7 +90,7 @@ func (m *Machine) stage(w write, stored *keys.Record) {
 	if w.former != 0 {
 		m.expiry.shortLived.remove(stored.Version)
 	}
-	m.expiry.shortLived.add(&w, m.state.Time)
+	m.expiry.shortLived.add(&w, m.state.Time, m.cached.cache)
 	m.expiry.count(&w)
 	m.overlay.add(w)
 }
@@ -116,10 +116,20 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 		m.txns.table.removals.note(w.key, m.state.Version()) // before a reader can miss the record (X12)
 		b.Delete(m.view.Space(), m.key)
 	} else {
-		m.value = keys.AppendRecord(m.value[:0], w.record)
-		b.Put(m.view.Space(), m.key, m.value)
+		value := m.scratchFor(len(w.record.Value))
+		*value = keys.AppendRecord((*value)[:0], w.record)
+		b.Put(m.view.Space(), m.key, *value)
 	}
 	m.flushExpiry(b, w)
+}
+
+// scratchFor returns the buffer in which to encode a value. All machines of an applier share the one
+// for large values.
+func (m *Machine) scratchFor(valueBytes int) *[]byte {
+	if valueBytes < largeValueBytes || m.cached.cache == nil {
+		return &m.value
+	}
+	return &m.cached.cache.scratch
 }
 
 // read returns the newest record of a key, expired or not, nil if there is none.

@@ -47,7 +47,7 @@ func (e *sessionEntry) append(b, outcome []byte) []byte {
 	for _, v := range [...]uint64{e.sequence, e.firstSent, e.acknowledged, e.last} {
 		b = binary.AppendUvarint(b, v)
 	}
-	if len(outcome) > maxOutcomeBytes || len(b)+len(outcome) > maxSlotBytes {
+	if len(outcome) > MaxOutcomeBytes || len(b)+len(outcome) > maxSlotBytes {
 		outcome = nil
 	}
 	b = binary.AppendUvarint(b, uint64(len(outcome)))

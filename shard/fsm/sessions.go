@@ -62,8 +62,8 @@ const SessionRetention = 10 * 60 * 1000
 
 var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, clients: 8 << 10, retention: SessionRetention}
 
-// maxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
-const maxOutcomeBytes = 64 << 10
+// MaxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
+const MaxOutcomeBytes = 64 << 10
 
 // maxSlotBytes bounds the outcomes of one entry in the same way: its record has to
 // fit a message, like any other pair of a snapshot.
@@ -132,9 +132,15 @@ func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now ui
 
 // encode returns an outcome as it is stored, or nothing if it cannot be. It is valid until the next call.
 func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
+	if out.BytesReturned() > MaxOutcomeBytes {
+		return nil
+	}
 	s.scratch = appendHashes(appendOutcome(s.scratch[:0], c, out), c, s.level)
 	if c.Kind == command.TxnDecide {
 		s.scratch = appendAttempt(s.scratch, c, out)
+	}
+	if len(s.scratch) > MaxOutcomeBytes { // each replica would keep so large a buffer
+		s.scratch = nil
 	}
 	return s.scratch
 }
@@ -142,11 +148,8 @@ func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 // keeps reports whether an outcome is small enough to be stored, and whether the record of the current
 // entry has room for it.
 func (s *sessions) keeps(c *command.Command, out *effect.Outcome) (small, room bool) {
-	if out.BytesReturned() > maxOutcomeBytes {
-		return false, false
-	}
 	bytes := len(s.encode(c, out))
-	return 0 < bytes && bytes <= maxOutcomeBytes, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
+	return bytes > 0, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
 }
 
 // insert adds one entry of a slot to the table.

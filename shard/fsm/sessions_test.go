@@ -165,7 +165,7 @@ func TestAnOutcomeIsReadBackForAnyReuseOfItsSequence(t *testing.T) {
 }
 
 func TestALargeOutcomeIsNotStored(t *testing.T) {
-	large := effect.Outcome{Previous: &keys.Record{Value: make([]byte, maxOutcomeBytes)}}
+	large := effect.Outcome{Previous: &keys.Record{Value: make([]byte, MaxOutcomeBytes)}}
 	var e sessionEntry
 	e.append(nil, appendOutcome(nil, &command.Command{Kind: command.Put}, &large))
 	if e.to != e.from {

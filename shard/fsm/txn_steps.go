@@ -73,6 +73,11 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 	}
 	m.overlay.accept()
 	m.bytesReturned += out.BytesReturned()
+	if c.Kind == command.TxnFinish { // the router has the values since the prepare
+		for i := range out.Writes {
+			out.Writes[i].OmitValue()
+		}
+	}
 	return out, err
 }
 

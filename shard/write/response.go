@@ -9,10 +9,6 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// maxPreviousBytes bounds the values of former records in the response to one batch; beyond it
-// they are left out.
-const maxPreviousBytes = 8 << 20
-
 // Response reports the outcome of a command that CommandOf returned. Errors name the shard; a
 // caller that has none passes zero.
 func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.Response {
@@ -78,14 +74,14 @@ func ReadResponse(out *effect.Outcome, nowMs uint64) *kvpb.GetResponse {
 
 func batchResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.BatchWriteResponse {
 	b := &kvpb.BatchWriteResponse{Applied: out.Applied, Answers: make([]*kvpb.WriteAnswer, len(c.Writes))}
-	room := maxPreviousBytes
+	room := effect.MaxPreviousBytes
 	for i := range c.Writes {
 		if why := out.Writes[i].Refusal; why != 0 {
 			b.Answers[i] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: refused(why, shard)}}
 			continue
 		}
 		result := resultOf(&c.Writes[i], &out.Writes[i])
-		room -= len(result.Previous.GetValue())
+		room -= len(result.Previous.GetValue()) + int(out.Writes[i].Omitted)
 		if room < 0 && result.Previous != nil {
 			result.Previous.Value, result.Previous.ValueOmitted = nil, true
 		}
@@ -99,6 +95,7 @@ func resultOf(c *command.Command, out *effect.Outcome) Result {
 	result.Number, result.Text = out.Result(c.Kind)
 	if was := out.Previous; was != nil {
 		result.Previous = &kvpb.Record{Key: c.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry, Type: kvpb.ValueType(was.Type)}
+		result.Previous.ValueOmitted = out.Omitted > 0
 	}
 	return result
 }

@@ -140,13 +140,14 @@ func resultMessage(out *effect.Outcome, nowMs uint64) *kvpb.TxnResult {
 	}
 	if was := out.Previous; was != nil {
 		m.Previous = &kvpb.Record{Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry, Type: kvpb.ValueType(was.Type)}
+		m.Previous.ValueOmitted = out.Omitted > 0
 	}
 	return m
 }
 
-// limitPrevious leaves out the values beyond maxPreviousBytes. Only a batch can have so many.
+// limitPrevious leaves out the values beyond effect.MaxPreviousBytes. Only a batch can have so many.
 func limitPrevious(results []*kvpb.TxnResult) {
-	room := maxPreviousBytes
+	room := effect.MaxPreviousBytes
 	for _, r := range results {
 		room -= len(r.GetPrevious().GetValue())
 		if room < 0 {
