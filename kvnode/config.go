@@ -48,8 +48,8 @@ type Config struct {
 	// it from --memory (internal/memory/plans.go); zero means 256 MiB. The files in RaftLogDir
 	// take up to twice as much and 64 MiB.
 	RetainBytes int64
-	// RequestBytes bounds unanswered requests, and separately the large responses that routers
-	// have not read. The daemon derives it from --memory; zero means 256 MiB.
+	// RequestBytes bounds unanswered requests, and separately the replies that are being built
+	// or await sending. The daemon derives it from --memory; zero means 256 MiB.
 	RequestBytes int64
 	// CollectionCacheBytes: see store.Config. The daemon derives it from --memory.
 	CollectionCacheBytes int

@@ -120,8 +120,8 @@ func (n *Node) workers() int {
 	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
-// readers follows the cores only as far as the memory allows: each reader holds a batch of values
-// or a page before any budget counts them.
+// readers follows the cores only as far as the memory allows: each reader holds a value of the
+// engine before any budget counts it.
 func (n *Node) readers() int {
 	const requestBytesPerReader, forASlowDisk = 2 << 20, 16
 	if n.config.Readers > 0 {
@@ -151,6 +151,7 @@ func (n *Node) openStore() error {
 		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
+		ReplyBytes:  n.config.RequestBytes,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond, CollectionCacheBytes: n.config.CollectionCacheBytes,
 		Announce: n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
 	})

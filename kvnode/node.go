@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/listen"
@@ -203,7 +202,7 @@ func (n *Node) listenAndServe() {
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.enableRelay()
 	n.transport.Register(n.hops)
-	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n, unsent: budget.Budget{Max: n.config.RequestBytes}})
+	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n})
 	n.server = grpc.NewServer(n.hops.WrapCredentials(creds))
 	grpc_health_v1.RegisterHealthServer(n.server, n.health)
 	reflection.Register(n.server)

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -22,8 +21,7 @@ const maxInflightPerStream = 32 << 10
 // shardsServer serves routers.
 type shardsServer struct {
 	kvpb.UnimplementedShardsServer
-	node   *Node
-	unsent budget.Budget
+	node *Node
 }
 
 // drainer counts the streams of routers, so that a stopping node can wait for them.
@@ -86,7 +84,6 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	serving := callstream.Serving{
 		Name: "store", MaxInflight: maxInflightPerStream,
 		Stopping: s.node.stopping, Start: s.start,
-		Budget: &s.unsent, Cost: readBytes,
 		Opened: func(answers *callstream.Answers) func() { return s.node.announcer.add(answers) },
 	}
 	return serving.Serve(stream)
@@ -94,7 +91,6 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 
 // requestBatch is the context shared by the requests of one message.
 type requestBatch struct {
-	server   *shardsServer
 	answers  *callstream.Answers
 	received time.Time
 	ended    <-chan struct{} // closed with the stream
@@ -111,7 +107,7 @@ func (b *requestBatch) Gone() bool {
 }
 
 func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers *callstream.Answers) {
-	b := &requestBatch{server: s, answers: answers, received: time.Now(), ended: ctx.Done()}
+	b := &requestBatch{answers: answers, received: time.Now(), ended: ctx.Done()}
 	requests := make([]store.Request, len(calls))
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
@@ -119,7 +115,7 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 		if call.GetWait() != nil { // it would keep the others in memory, with their values
 			batch[i] = &store.Request{}
 		}
-		*batch[i] = store.Request{Call: call, Respond: respond, Context: b}
+		*batch[i] = store.Request{Call: call, Respond: respond, Context: b, AwaitsSent: true}
 	}
 	s.node.store.Submit(batch...)
 }
@@ -128,5 +124,5 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 func respond(r *store.Request, response *kvpb.Response) {
 	b := r.Context.(*requestBatch)
 	response.TookUs = uint32(min(time.Since(b.received).Microseconds(), math.MaxUint32))
-	b.answers.Respond(r.Call.SizeVT(), admit(&b.server.unsent, response))
+	b.answers.RespondFor(r, r.Call.SizeVT(), response)
 }

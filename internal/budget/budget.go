@@ -11,7 +11,7 @@
 //	listener  acquires when              releases when
 //	gRPC      a call or message arrives  it ends, or is decoded (untrusted.Gate)
 //	gRPC      a response is ready        gRPC frees its buffer (vtcodec.Charged)
-//	store     a read's response is ready the send returns (hop)
+//	store     a reply is to be built     the send returns (kvnode/store/replies.go)
 //	Redis     a command or value arrives its batch of replies is written
 //	Redis     it reads ahead             the parser has consumed the bytes
 //	HTTP      a body or value arrives    the handler returns

@@ -42,8 +42,15 @@ type Answers struct {
 
 type answer struct {
 	response *kvpb.Response
-	slots    int // 1, or 0 for a GoAway or another notice
-	bytes    int // of the call and the answer
+	slots    int     // 1, or 0 for a GoAway or another notice
+	bytes    int     // of the call and the answer
+	account  Account // may be nil
+}
+
+// Account is charged for the memory of a response.
+type Account interface {
+	// Sent is called once, when the transport has returned from sending the response, or when it is dropped.
+	Sent()
 }
 
 func newAnswers(ctx context.Context, s *Serving) *Answers {
@@ -83,7 +90,12 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 // Respond queues a response, which carries its call's ID, and never blocks. callBytes is the size
 // that the call had when it was started.
 func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
-	x := answer{response, 1, response.SizeVT()}
+	a.RespondFor(nil, callBytes, response)
+}
+
+// RespondFor is Respond for a response that has an Account.
+func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Response) {
+	x := answer{response, 1, response.SizeVT(), account}
 	if x.bytes > maxCallBytes {
 		x = a.replaceOversized(x)
 	}
@@ -99,7 +111,7 @@ func (a *Answers) replaceOversized(x answer) answer {
 	d.Kind = kvpb.Kind_KIND_UNKNOWN
 	response := kvpb.ErrorResponse(d)
 	response.Id = x.response.Id
-	return answer{response, x.slots, response.SizeVT()}
+	return answer{response, x.slots, response.SizeVT(), x.account}
 }
 
 // Notify queues a response with ID 0, which answers no call. It never blocks, and reports false
@@ -109,14 +121,14 @@ func (a *Answers) Notify(notice *kvpb.Response) bool {
 	full := a.closed || a.bytes > maxStreamBytes
 	a.mu.Unlock()
 	if !full {
-		a.push(answer{notice, 0, notice.SizeVT()}, 0)
+		a.push(answer{notice, 0, notice.SizeVT(), nil}, 0)
 	}
 	return !full
 }
 
 func (a *Answers) goAway(name string) {
 	response := GoAway(name)
-	a.push(answer{response, 0, response.SizeVT()}, 0)
+	a.push(answer{response, 0, response.SizeVT(), nil}, 0)
 }
 
 func (a *Answers) push(x answer, callBytes int) {
@@ -140,6 +152,15 @@ func (a *Answers) close() {
 	a.ready, a.closed = nil, true
 	a.mu.Unlock()
 	a.server.Budget.Release(a.cost(dropped))
+	tellAccounts(dropped)
+}
+
+func tellAccounts(answers []answer) {
+	for _, x := range answers {
+		if x.account != nil {
+			x.account.Sent()
+		}
+	}
 }
 
 // cost returns the bytes of the budget that answers hold.
@@ -179,13 +200,15 @@ func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 			n := fill(&message, rest)
 			if err := to.SendMsg(vtcodec.Charge(&message, a.server.Budget, a.cost(rest[:n]))); err != nil {
 				a.server.Budget.Release(a.cost(rest[n:]))
+				tellAccounts(rest)
 				return err
 			}
 			a.release(rest[:n])
+			tellAccounts(rest[:n])
+			clear(message.Responses) // no budget counts them any more
+			clear(rest[:n])
 			rest = rest[n:]
 		}
-		clear(message.Responses)
-		clear(a.sender)
 	}
 }
 

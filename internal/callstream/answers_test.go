@@ -1,6 +1,7 @@
 package callstream
 
 import (
+	"io"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/budget"
@@ -22,5 +23,43 @@ func TestAResponseAboveTheMessageSizeFailsOnlyItsCall(t *testing.T) {
 	}
 	if !unsent.TryAcquire(MaxMessageBytes) {
 		t.Error("the response still holds the budget")
+	}
+}
+
+type sentCounter int
+
+func (c *sentCounter) Sent() { *c++ }
+
+// breakingSender fails after so many messages.
+type breakingSender int
+
+func (s *breakingSender) SendMsg(any) error {
+	if *s == 0 {
+		return io.EOF
+	}
+	*s--
+	return nil
+}
+
+func TestAnAccountHearsOnceOfEachResponseWhetherItIsSentOrNot(t *testing.T) {
+	a := newAnswers(t.Context(), &Serving{})
+	var sent sentCounter
+	respond := func() {
+		a.RespondFor(&sent, 0, &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Value: make([]byte, maxAnswerBytes)}}})
+	}
+	for range 3 {
+		respond()
+	}
+	if sent != 0 {
+		t.Fatal("a queued response counts as sent")
+	}
+	if err := a.flush(new(breakingSender(1))); err == nil || sent != 3 {
+		t.Fatalf("%d of 3 after the stream broke: %v", sent, err)
+	}
+	respond()
+	a.close()
+	respond()
+	if sent != 5 {
+		t.Errorf("%d of 5 after the stream has ended", sent)
 	}
 }

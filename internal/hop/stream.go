@@ -10,8 +10,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"storj.io/drpc"
-
-	"github.com/miruvor/miruvor/internal/vtcodec"
 )
 
 // stream is what both ends have in common. As with gRPC, one goroutine may send
@@ -22,9 +20,6 @@ type stream struct{ drpc.Stream }
 // why.
 func (s stream) SendMsg(m any) error {
 	err := s.MsgSend(m, encoding{})
-	if c, ok := m.(*vtcodec.Charged); ok {
-		c.Budget.Release(c.Bytes) // unlike gRPC, this stream has no send queue
-	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}

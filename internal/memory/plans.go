@@ -44,9 +44,10 @@ type Store struct {
 	Log Size
 	// MinLog raises the default of Log.
 	MinLog Size
-	// Requests bounds unanswered requests, and separately unsent responses.
+	// Requests bounds unanswered requests, and separately replies until they are sent.
 	Requests Size
-	// Collections bounds the heads and nodes that the appliers keep.
+	// Collections bounds the heads and nodes that the appliers keep. They keep half as much again of
+	// expiries.
 	Collections Size
 }
 
@@ -67,7 +68,10 @@ func (s *Store) Divide(total Size) Plan {
 			{"memtables", 2 * s.Memtables}, // as much again waits for a flush
 			{"value_cache", s.ValueCache},
 		},
-		Within: []Part{{"log_entries", s.Log}, {"requests", s.Requests}, {"collections", s.Collections}},
+		Within: []Part{
+			{"log_entries", s.Log}, {"requests", s.Requests}, {"replies", s.Requests},
+			{"collections", s.Collections}, {"expiries", s.Collections / 2},
+		},
 	}
 	pageCache := total / 16
 	s.BlockCache = cmp.Or(s.BlockCache, max(8*MiB, wholeMiB(min(total/4, total-p.Total()-pageCache))))

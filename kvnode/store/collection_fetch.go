@@ -20,7 +20,10 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		if !k.exists {
 			return nil
 		}
-		r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true})
+		r.room.used = 0 // a write may have overtaken an earlier call
+		if !r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true}) {
+			return errNoRoom
+		}
 		if k.record.Type == collection.String {
 			return nil
 		}
@@ -29,7 +32,17 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		fetched.Nodes = c.nodes
 		return err
 	})
+	if err == nil && !r.use(nodeBytes(fetched.Nodes)) {
+		err = errNoRoom
+	}
 	return &kvpb.Response{Answer: &kvpb.Response_FetchNodes{FetchNodes: fetched}}, err
+}
+
+func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
+	for _, node := range nodes {
+		bytes += len(node.Data)
+	}
+	return bytes
 }
 
 // nodeCollector keeps the nodes that an op reads, from the wanted one on: the router has those before
@@ -55,7 +68,7 @@ func (c *nodeCollector) collect(encoded []byte, at readTime) error {
 		if err != nil {
 			return malformedOp{err}
 		}
-		if _, err := c.from.run(&op, c, at.leader); err != nil && !errors.Is(err, errCollected) {
+		if _, err := c.from.run(&op, encoded, c, at.leader); err != nil && !errors.Is(err, errCollected) {
 			return err
 		}
 	}

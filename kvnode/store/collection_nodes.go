@@ -19,15 +19,16 @@ import (
 // no number is used twice. A node that is not newer than the head thus belongs to it. At any other,
 // or at a missing one, the read starts over.
 type keyReader struct {
-	get    lookup
-	key    []byte
-	weight readWeight
+	get   lookup
+	key   []byte
+	long  bool
+	meter opMeter
 
 	// Set by readHead.
-	record       keys.Record
-	exists       bool // the key has a record, and it has not expired
-	hash         partition.Hash
-	nodes, bytes int // read so far
+	record keys.Record
+	exists bool // the key has a record, and it has not expired
+	hash   partition.Hash
+	nodes  int // read so far
 }
 
 // lookup returns the value of an engine key, which the caller then owns.
@@ -36,52 +37,25 @@ type lookup func(key []byte) (value []byte, ok bool, err error)
 var (
 	// errOvertaken says that a node does not belong to the head that was read.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
-	// errHeavier says that a read needs more than its weight allows.
-	errHeavier = errors.New("the read exceeds its weight")
+	// errLong says that a read needs more than shortReadNodes, or large ones.
+	errLong = errors.New("the read takes many nodes")
 )
 
-// readWeight is how much of a collection a read may take. Only running an op shows what it needs, so
-// each read begins light, and starts over with the next weight when it exceeds its own.
-type readWeight uint8
-
-const (
-	// lightRead is served among gets. It takes a few paths of a large collection.
-	lightRead readWeight = iota
-	// longRead is served like a page of a scan, after the gets of its batch.
-	longRead
-	// heavyRead may hold all that C11 allows, so a store serves one at a time.
-	heavyRead
-)
-
-const (
-	lightReadNodes = 32
-	longReadBytes  = 8 << 20
-)
-
-func (w readWeight) allows(nodes, bytes int) bool {
-	return w == heavyRead || bytes <= longReadBytes && (w == longRead || nodes <= lightReadNodes)
-}
-
-// requeue passes a read that has exceeded its weight to the next reader. It keeps its view.
-func (r *Request) requeue() {
-	r.weight++
-	if r.weight == heavyRead {
-		r.store.heavyReader.jobs.post(r)
-		return
-	}
-	r.store.readers.jobs.post(r)
-}
+// shortReadNodes are a few paths of a large collection. Only running an op shows what it needs, so
+// each read begins among gets. Beyond these it starts over as a long one, which is served like a page
+// of a scan, after the gets of its batch.
+const shortReadNodes = 32
 
 // readKey calls read, several times if writes overtake it. Only the last call counts.
 func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
-	k := keyReader{get: lookupInView(r.read.View), key: key, weight: r.weight}
+	k := keyReader{get: lookupInView(r.read.View), key: key, long: r.long, meter: opMeter{request: r}}
 	for range 2 {
 		err := k.read(r.at, read)
 		if !errors.Is(err, errOvertaken) {
 			return err
 		}
 		r.store.metrics.collections.rereads.Inc()
-		if k.nodes > lightReadNodes { // it would be overtaken again
+		if k.nodes > shortReadNodes { // it would be overtaken again
 			break
 		}
 	}
@@ -120,7 +94,7 @@ func (k *keyReader) read(at readTime, read func(*keyReader) error) error {
 }
 
 func (k *keyReader) readHead(at readTime) error {
-	*k = keyReader{get: k.get, key: k.key, weight: k.weight}
+	*k = keyReader{get: k.get, key: k.key, long: k.long, meter: opMeter{request: k.meter.request}}
 	value, ok, err := k.get(keys.AppendData(nil, k.key))
 	if err != nil || !ok {
 		return err
@@ -136,18 +110,23 @@ func (k *keyReader) readHead(at readTime) error {
 }
 
 // run runs an op without an effect. The op reads through nodes, which is k or wraps it.
-func (k *keyReader) run(op *collection.Op, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
+func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
 	if !k.exists {
 		return collection.Run(op, collection.Stored{Now: nowMs})
 	}
-	return collection.Run(op, collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs})
+	k.meter.key, k.meter.op = k.key, encoded
+	result, err := collection.Run(op, collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs, Meter: &k.meter})
+	if err == nil {
+		k.meter.finish()
+	}
+	return result, err
 }
 
 // Node implements collection.Nodes.
 func (k *keyReader) Node(number uint64) ([]byte, error) {
 	k.nodes++
-	if !k.weight.allows(k.nodes, k.bytes) {
-		return nil, errHeavier
+	if !k.long && (k.nodes > shortReadNodes || k.meter.peak > modestReplyBytes) {
+		return nil, errLong
 	}
 	key := keys.NodeKey(k.hash, k.record.Collection, number)
 	value, ok, err := k.get(key[:])
@@ -157,7 +136,6 @@ func (k *keyReader) Node(number uint64) ([]byte, error) {
 	if !ok {
 		return nil, k.overtaken(number)
 	}
-	k.bytes += len(value)
 	version, data, err := keys.ParseNode(value)
 	if err == nil && version > k.record.Version {
 		return nil, k.overtaken(number)

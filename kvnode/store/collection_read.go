@@ -61,11 +61,12 @@ func (r *Request) serveCollection() {
 	r.finishRead(err)
 }
 
-// finishRead responds with r.found or the error, or has the read start over with more weight.
+// finishRead responds with r.found or the error, or has the read start over as a long one.
 func (r *Request) finishRead(err error) {
-	if errors.Is(err, errHeavier) {
-		r.found = nil
-		r.requeue()
+	if errors.Is(err, errLong) {
+		r.found, r.long = nil, true
+		r.releaseRoom()
+		r.store.readers.jobs.post(r) // with its view
 		return
 	}
 	defer r.read.View.Release()
@@ -81,8 +82,8 @@ func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
 		_, err := r.reply(k, get.Op, got)
 		return err
 	})
-	if longest := r.Call.LongestValue; longest != 0 && len(got.Value) > int(longest) {
-		got.Value = nil
+	if err == nil && !r.use(len(got.Value)) {
+		err = errNoRoom
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}, err
 }
@@ -96,7 +97,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	if err != nil {
 		return 0, malformedOp{err}
 	}
-	result, err := k.run(&op, k, r.at.leader)
+	result, err := k.run(&op, encoded, k, r.at.leader)
 	if err != nil {
 		return 0, err
 	}
@@ -113,11 +114,15 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
 	r.at = readTime{shard: r.pin.timeMs, leader: r.pin.timeMs}
-	k := keyReader{key: get.Key, weight: heavyRead} // routers send only Dump, whose piece is small
+	k := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
 	err := k.readSnapshot(r.pin.snapshot, r.at, func(k *keyReader) error {
 		_, err := r.reply(k, get.Op, got)
 		return err
 	})
+	if errors.Is(err, errNoRoom) {
+		r.awaitRoom()
+		return
+	}
 	r.releaseView()
 	if err != nil {
 		r.respond(r.failedRead(err))
@@ -126,11 +131,13 @@ func (r *Request) readPinGet() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got}})
 }
 
-// failedRead returns the response to a read that has ended with an error, or expiryPending.
+// failedRead returns the response to a read that has ended with an error, or expiryPending or roomPending.
 func (r *Request) failedRead(err error) *kvpb.Response {
 	switch {
 	case errors.Is(err, errUndecided):
 		return expiryPending
+	case errors.Is(err, errNoRoom):
+		return roomPending
 	case errors.As(err, new(malformedOp)):
 		return kvpb.ErrorResponse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the op is not valid: %v", err))
 	}

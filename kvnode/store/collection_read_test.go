@@ -111,29 +111,6 @@ func TestALongOpLetsTheGetsOfItsBatchPass(t *testing.T) {
 	}
 }
 
-func TestOnlyTheHeavyReaderRunsAnOpThatHoldsMuchMemory(t *testing.T) {
-	x := newCollectionRig(t)
-	for range 12 {
-		x.must(opCall("l", collection.RPush, strings.Repeat("v", 1<<20)))
-	}
-	search := collection.Op{Code: collection.LPos, Ints: []int64{1, 0}, Args: [][]byte{[]byte(strings.Repeat("v", 1<<20-1) + "w")}}
-	fetch := fetchCall("l")
-	fetch.GetFetch().Ops = [][]byte{collection.AppendOp(nil, &search)}
-	alone, atOneMoment := x.submit(write.OpRead([]byte("l"), fetch.GetFetch().Ops[0])), x.submit(fetch)
-	for x.driver.Work(0) {
-	}
-	for batch := x.readers.nextBatch(nil); len(batch) > 0; batch = x.readers.nextBatch(nil) {
-		x.readers.serve(batch)
-	}
-	if alone.Response != nil || atOneMoment.Response != nil {
-		t.Fatalf("the other readers answered %v and %v", alone.Response, atOneMoment.Response)
-	}
-	x.settle()
-	if replyIn(t, alone.Response).Kind != collection.KindNull || !atOneMoment.GetFetch().GetRecords()[0].IsReply {
-		t.Errorf("got %v and %v", alone.Response, atOneMoment.Response)
-	}
-}
-
 // overtakenView lets writes in between the gets of a reader.
 type overtakenView struct {
 	engine.View
@@ -321,13 +298,13 @@ func TestNoGetOrScanShowsACollectionAsAString(t *testing.T) {
 	}
 }
 
-func TestALargeReplyIsLeftOutUntilTheRouterHasRoom(t *testing.T) {
+func TestAReplyIsNotBuiltOnlyToTellItsLength(t *testing.T) {
 	x := newCollectionRig(t)
 	x.must(fillCall("h", 100, "a"))
 	call := opCall("h", collection.HVals)
-	call.LongestValue = 1000
-	if got := x.must(call).GetGet(); got.Value != nil || got.Length < 6400 {
-		t.Errorf("got %d bytes of %d", len(got.Value), got.Length)
+	call.LongestValue = 1000 // as a router of an older release asks
+	if got := letters(replyIn(t, x.must(call))); got != "a100" {
+		t.Errorf("got %s", got)
 	}
 }
 

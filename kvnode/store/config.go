@@ -93,6 +93,7 @@ type Config struct {
 	// single entry may be larger.
 	TurnBytes int
 	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
+	// Their lists of short-lived records take up to half as much again.
 	CollectionCacheBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
@@ -109,6 +110,9 @@ type Config struct {
 	// MaxInFlightBytes bounds the requests that are not answered yet, and MaxShardBytes those of
 	// one shard. The daemon derives both from --memory; zero means 256 MiB and 64 MiB.
 	MaxInFlightBytes, MaxShardBytes int64
+	// ReplyBytes bounds the replies that are being built or await sending. The daemon derives it from
+	// --memory; zero means 256 MiB.
+	ReplyBytes int64
 	// FeedRetain is how long a leader keeps changes for watches, and how long it goes on recording
 	// after the last: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
 	FeedRetain     time.Duration
@@ -167,6 +171,7 @@ func (c Config) withDefaults() Config {
 	c.SyncEvery = cmp.Or(c.SyncEvery, 200*time.Millisecond)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, 256<<20)
 	c.MaxShardBytes = cmp.Or(c.MaxShardBytes, 64<<20)
+	c.ReplyBytes = cmp.Or(c.ReplyBytes, 256<<20)
 	c.FeedRetain = cmp.Or(c.FeedRetain, DefaultFeedRetain)
 	c.FeedShardBytes = cmp.Or(c.FeedShardBytes, 64<<20)
 	c.LockWait = cmp.Or(c.LockWait, 500*time.Millisecond)

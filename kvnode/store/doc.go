@@ -10,7 +10,6 @@
 //	log syncer    logsyncer.go  fsync of a log on disk         one sync at a time
 //	recorder      recorder.go   votes, the segments' manifest  records
 //	readers       reader.go     nothing                        confirmed reads
-//	heavy reader  reader.go     nothing                        ops that read over 8 MiB
 //	copier        split_copier.go  copies for splits           exports of parents
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	txn syncer    txn_sync.go   fsync for transactions         responses to their steps
@@ -38,7 +37,7 @@
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/expiry.go (MaxReap)
 //	ops that read; waiting for a key                collection_read.go; collection_wait.go
-//	how much of a collection a reader may hold      collection_nodes.go
+//	the memory of replies; who waits for it         replies.go
 //	when the nodes of deleted collections go        collection_reclaim.go
 //	pages of changes; when they are trimmed         feed.go; feed_trim.go
 //	when writes are applied; what they do           applyqueue.go; shard/effect

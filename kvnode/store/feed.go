@@ -54,7 +54,8 @@ type pageState struct {
 }
 
 const (
-	maxPageWaitMs = 30_000
+	maxPageWaitMs  = 30_000
+	shortPageBytes = 64 << 10
 	// maxWaitingPages bounds those of a store. A router has one for each shard that it watches.
 	maxWaitingPages = 16 << 10
 )
@@ -230,8 +231,16 @@ func (w *worker) abandonPages() {
 
 // readFeedPage runs on a reader.
 func (r *Request) readFeedPage() {
+	q := r.pageQuery()
+	if !r.use(q.MaxBytes) { // a short page need not wait among large replies
+		q.MaxBytes = min(q.MaxBytes, shortPageBytes)
+		if !r.use(q.MaxBytes) {
+			r.awaitRoom()
+			return
+		}
+	}
 	defer r.read.View.Release()
-	r.finishPage(fsm.ReadPage(r.read.View, *r.page.history, r.pageQuery()))
+	r.finishPage(fsm.ReadPage(r.read.View, *r.page.history, q))
 }
 
 func (r *Request) pageQuery() fsm.PageQuery {

@@ -28,6 +28,7 @@ import (
 //	readers       expiryAwaited, leaseExpired, versionRead
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
 //	              recordingSet, trimEnded, writeLocked
+//	reply budget  writeHasRoom
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 

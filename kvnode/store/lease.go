@@ -25,8 +25,8 @@ func boottime() shard.Instant {
 }
 
 // finishReads answers reads with their results. A lease must still hold now, after the value was
-// read (R17); otherwise the read falls back to ReadIndex. A read with a pending expiry is
-// retried later.
+// read (R17); otherwise the read falls back to ReadIndex. A read with a pending expiry or
+// without room is retried later.
 func finishReads(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)
@@ -35,7 +35,13 @@ func finishReads(batch []*Request) {
 	for _, r := range batch {
 		if r.found == expiryPending {
 			r.found = nil
+			r.releaseRoom()
 			r.awaitExpiry()
+			continue
+		}
+		if r.found == roomPending {
+			r.read.View.Retain() // the caller releases it
+			r.awaitRoom()
 			continue
 		}
 		if lease := r.read.Lease; lease != nil {
@@ -64,6 +70,7 @@ type leaseExpired []*Request
 func (e leaseExpired) handle(w *worker) {
 	for _, r := range e {
 		r.found = nil
+		r.releaseRoom()
 		r.at = readTime{}
 		r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
 		r.replica.raft.Read(&r.read)

@@ -25,7 +25,7 @@ func (r *Request) scanPage() {
 	if r.Call.GetScanPage().GetFirstOfAll() {
 		r.store.load.firstPages.Add(1)
 	}
-	page, err := readPage(r.read.View, r.Call.GetScanPage(), r.at)
+	page, err := r.readPage(r.read.View, r.Call.GetScanPage(), r.at)
 	if err != nil {
 		r.found = r.failedRead(err)
 	} else {
@@ -35,21 +35,24 @@ func (r *Request) scanPage() {
 }
 
 // readPage reads one page at one point in time: the iterator's. A view can stand for the snapshot.
-func readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
+func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
 	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
 	if err != nil {
 		return nil, err
 	}
 	defer it.Close()
-	b := newPageBuilder(ask)
+	b := r.newPageBuilder(ask)
 	for ok := seekStart(it, ask.Reverse); ok; ok = stepOn(it, ask.Reverse) {
-		if b.full() {
+		if b.full() || !b.makeRoom(it.Key(), it.Value()) {
 			b.page.More = true
 			break
 		}
 		if err := b.add(it.Key(), it.Value(), at); err != nil {
 			return nil, err
 		}
+	}
+	if b.page.More && b.rows == 0 {
+		return nil, errNoRoom
 	}
 	if it.Err() != nil && b.rows > 0 {
 		// The next page reports the error, so a scan yields every record before a damaged block.
@@ -75,6 +78,7 @@ func stepOn(it engine.Iterator, reverse bool) bool {
 
 // pageBuilder fills a page with rows of the engine.
 type pageBuilder struct {
+	request *Request
 	ask   *kvpb.ScanPageRequest
 	page  *kvpb.ScanPageResponse
 	limit int
@@ -82,12 +86,21 @@ type pageBuilder struct {
 	rows  int
 }
 
-func newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {
-	return pageBuilder{ask: ask, page: &kvpb.ScanPageResponse{}, limit: bound(ask.Limit, maxPageRecords), room: bound(ask.MaxBytes, maxPageBytes)}
+func (r *Request) newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {
+	return pageBuilder{request: r, ask: ask, page: &kvpb.ScanPageResponse{}, limit: bound(ask.Limit, maxPageRecords), room: bound(ask.MaxBytes, maxPageBytes)}
 }
 
 func (b *pageBuilder) full() bool {
 	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
+}
+
+// makeRoom takes room in the store's budget for a row. Without it the page ends early, so a scan waits
+// only for a large first record.
+func (b *pageBuilder) makeRoom(key, value []byte) bool {
+	if b.ask.KeysOnly {
+		value = nil
+	}
+	return b.request.use(recordOverhead + len(key) + len(value))
 }
 
 // add copies the record of a row into the page, unless it has expired.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -106,7 +107,11 @@ func (w *worker) usePin(cut uint64, shard ident.ShardID, now uint64) *pin {
 
 // readPinPage runs on a reader. Records expire by the time of the pin, so all its pages agree.
 func (r *Request) readPinPage() {
-	page, err := readPage(r.pin.snapshot, r.Call.GetPinPage().Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
+	page, err := r.readPage(r.pin.snapshot, r.Call.GetPinPage().Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
+	if errors.Is(err, errNoRoom) {
+		r.awaitRoom()
+		return
+	}
 	r.releaseView()
 	if err != nil {
 		r.respond(r.failedRead(err))

@@ -19,8 +19,8 @@ type readers struct {
 // maxReadBatch bounds one reader's batch, so that the other readers get work.
 const maxReadBatch = 128
 
-// Gets of one space share an engine call. The first call is small, to bound memory if the
-// values turn out to be large.
+// Gets of one space share an engine call. The first call is small, so that large values are sent
+// while the next ones are read.
 const (
 	firstMultiGet   = 16
 	largeValueBytes = 64 << 10
@@ -69,11 +69,14 @@ func (p *readers) nextBatch(empty []*Request) []*Request {
 func (p *readers) serve(batch []*Request) {
 	for together := firstMultiGet; len(batch) > 0; {
 		n := 1
+		batch[0].room.used = 0 // it may be starting over
 		switch {
 		case batch[0].late():
 			batch[0].releaseView()
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
+		case !batch[0].isRead():
+			p.disk.measure(batch[0].measureWrite)
 		case batch[0].pin != nil && batch[0].Call.GetPinGet() != nil:
 			p.disk.measure(batch[0].readPinGet)
 		case batch[0].pin != nil:
@@ -138,7 +141,7 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 	return bytes
 }
 
-// get builds the response to a get, or returns expiryPending.
+// get builds the response to a get, or returns expiryPending or roomPending.
 func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -162,7 +165,9 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 		case record.Type != collection.String && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:
 			return r.failedRead(kvpb.Error(write.WrongType()))
 		default:
-			r.fill(&record, &a.get, ask)
+			if !r.fill(&record, &a.get, ask) {
+				return roomPending
+			}
 		}
 	}
 	return &a.response
@@ -174,16 +179,22 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 }
 
 // fill sets all that a get returns of a record. Only routers get the head of a collection (C23).
-func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) {
+// It returns false if there is no room for the value.
+func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
 	r.describe(record, response)
 	if record.Type == collection.String {
 		response.Length = uint64(len(record.Value))
 	} else if !ask.WithHead {
-		return
+		return true
 	}
-	if longest := r.Call.LongestValue; !ask.OmitValue && (longest == 0 || response.Length <= uint64(longest)) {
-		response.Value = append([]byte(nil), record.Value...)
+	if longest := r.Call.LongestValue; ask.OmitValue || longest != 0 && response.Length > uint64(longest) {
+		return true
 	}
+	if !r.use(len(record.Value)) {
+		return false
+	}
+	response.Value = append([]byte(nil), record.Value...)
+	return true
 }
 
 // describe sets all but the value and its length.

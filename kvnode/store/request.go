@@ -21,6 +21,8 @@ type Request struct {
 	Respond func(*Request, *kvpb.Response)
 	// Context is the submitter's own.
 	Context any
+	// AwaitsSent keeps the response in the store's budget of replies until the submitter calls Sent.
+	AwaitsSent bool
 
 	replica  *replicaHandle
 	bytes    int64
@@ -39,7 +41,9 @@ type Request struct {
 	pin     *pin      // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
-	weight   readWeight // of a read of a collection
+	// long is set once a read has proved to take many nodes of a collection.
+	long bool
+	room room
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -53,6 +57,14 @@ func (r *Request) respond(response *kvpb.Response) {
 	}
 	if r.reserved {
 		r.store.reserved.Add(-r.bytes)
+	}
+	if r.AwaitsSent {
+		r.keepRoomFor(response)
+	} else {
+		r.releaseRoom()
+	}
+	if r.proposal != nil { // it stays reachable as long as the other requests of its message
+		r.proposal.Outcome = effect.Outcome{}
 	}
 	r.Respond(r, response)
 }
@@ -69,7 +81,9 @@ func (r *Request) releaseView() {
 		r.pin.snapshot.Release()
 		return
 	}
-	r.read.View.Release()
+	if r.read.View != nil { // a write has one only while it is measured
+		r.read.View.Release()
+	}
 }
 
 // late reports whether the deadline has passed.
@@ -80,7 +94,7 @@ func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
 // isPage reports whether the read may take as long as many gets.
 func (r *Request) isPage() bool {
-	if r.page != nil || r.pin != nil || r.weight != lightRead {
+	if r.page != nil || r.pin != nil || r.long {
 		return true
 	}
 	if r.txnRead != nil {

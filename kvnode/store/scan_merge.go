@@ -12,7 +12,11 @@ import (
 // serveMergedPage runs on a reader.
 func (r *Request) serveMergedPage() {
 	ask := r.Call.GetScanPage()
-	page := r.merged.read(ask, r.store.config.CacheFull)
+	page := r.merged.read(r.newPageBuilder(ask), r.store.config.CacheFull)
+	if page == nil {
+		r.awaitRoom()
+		return
+	}
 	page.Merged = true
 	for i := range r.merged.parts {
 		if part := &r.merged.parts[i]; part.view == nil {
@@ -28,14 +32,16 @@ func (r *Request) serveMergedPage() {
 }
 
 // read merges the parts, each at the time of its iterator. It leaves out a part at its first error,
-// with the records that it has added: a page of that shard alone will handle the error.
+// with the records that it has added: a page of that shard alone will handle the error. It returns nil
+// if there is no room for a first record.
 //
 // All iterators are open at once, and each holds a block, which may have a large value. So the
 // remaining parts are left out too when the engine's cache is full of such blocks.
 //
 // A part may have waited long for the others. Its iterator shows the writes of that time, so the locks
 // and expiries of that time count too: a write may have followed a transaction or an expiry.
-func (m *mergedPage) read(ask *kvpb.ScanPageRequest, cacheFull func() bool) *kvpb.ScanPageResponse {
+func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
+	ask := b.ask
 	h := &partHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.parts))}
 	defer h.close()
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
@@ -46,10 +52,12 @@ func (m *mergedPage) read(ask *kvpb.ScanPageRequest, cacheFull func() bool) *kvp
 		}
 	}
 	heap.Init(h)
-	b := newPageBuilder(ask)
 	var owners []*pagePart // of the records
 	for len(h.cursors) > 0 && !b.full() {
 		c := h.cursors[0]
+		if !b.makeRoom(c.key, c.it.Value()) {
+			break
+		}
 		err := b.add(c.key, c.it.Value(), c.part.at)
 		if len(owners) < len(b.page.Records) {
 			owners = append(owners, c.part)
@@ -62,6 +70,9 @@ func (m *mergedPage) read(ask *kvpb.ScanPageRequest, cacheFull func() bool) *kvp
 		if err != nil {
 			c.part.leaveOut()
 		}
+	}
+	if len(h.cursors) > 0 && b.rows == 0 {
+		return nil
 	}
 	b.page.More = len(h.cursors) > 0
 	b.page.Records = withoutLeftOut(b.page.Records, owners)

@@ -32,8 +32,8 @@ func (h StepDriver) Record() bool {
 
 // Read steps a reader.
 func (h StepDriver) Read() bool {
-	step := func(p *readers) bool { return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil)) }) }
-	return step(h.s.readers) || step(h.s.heavyReader)
+	p := h.s.readers
+	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil)) })
 }
 
 // Copy steps the copier.

@@ -60,8 +60,7 @@ type Store struct {
 	recorder *recorder
 	readers  *readers
 	copier   *copier
-	// heavyReader serves the reads of collections that take much memory.
-	heavyReader *readers
+	replies  *replyBudget
 
 	txnSyncer *txnSyncer
 	partBytes atomic.Int64 // of the prepared parts of all replicas
@@ -129,7 +128,7 @@ func Open(c Config) (*Store, error) {
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
-	s.heavyReader = &readers{jobs: newMailbox[*Request]()}
+	s.replies = newReplyBudget(&s.config)
 	for i := range c.Workers {
 		w := newWorker(s, i)
 		w.applier = newApplier(s, w)
@@ -150,7 +149,7 @@ func Open(c Config) (*Store, error) {
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop, s.txnSyncer.run, s.heavyReader.run}
+	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
@@ -291,13 +290,14 @@ func (s *Store) halt() {
 
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
+	s.replies.close() // first, or it would pass the room of refused requests to others
 	for _, w := range s.workers {
 		w.close()
 		w.applier.close()
 	}
 	s.copier.close()
 	s.txnSyncer.close()
-	for _, r := range append(s.readers.jobs.drain(nil), s.heavyReader.jobs.drain(nil)...) {
+	for _, r := range s.readers.jobs.drain(nil) {
 		r.releaseView()
 		r.refuse(s.shuttingDown(r.shard()))
 	}

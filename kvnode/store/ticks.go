@@ -27,6 +27,7 @@ func (s *Store) tick() {
 	} else {
 		s.stalledTicks.Store(0)
 	}
+	s.replies.expire(s.config.Raft.Elapsed())
 	for _, w := range s.workers {
 		w.inbox.tick()
 	}

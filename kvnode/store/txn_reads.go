@@ -82,6 +82,9 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 		response.Unchanged = true
 		return &a.response, nil
 	}
+	if !r.use(len(ask.Keys) * recordOverhead) {
+		return nil, errNoRoom
+	}
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
 	f.stamps = make([]uint64, len(ask.Keys))
@@ -139,6 +142,9 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	if len(got.Value) > f.room {
 		got.Value = nil
 	}
+	if f.err == nil && !f.request.use(len(got.Value)) {
+		f.err = errNoRoom
+	}
 	f.room -= len(got.Value)
 	f.work += work
 	if f.work > command.MaxOutput {
@@ -146,8 +152,7 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	}
 }
 
-// read reads the keys from position first on. They are few, because the engine holds all their
-// values at once.
+// read reads the keys from position first on.
 func (f *fetcher) read(first int, userKeys [][]byte) {
 	engineKeys := make([][]byte, len(userKeys))
 	named := make([]byte, 0, 32*len(userKeys)) // one buffer for all keys
@@ -157,7 +162,7 @@ func (f *fetcher) read(first int, userKeys [][]byte) {
 		engineKeys[i] = named[begin:]
 	}
 	err := f.request.read.View.GetMany(engineKeys, func(i int, value []byte, ok bool) {
-		if ok {
+		if ok && f.err == nil {
 			f.add(first+i, value)
 		}
 	})
@@ -173,9 +178,11 @@ func (f *fetcher) add(i int, value []byte) {
 	f.stamps[i] = record.Version
 	switch at := f.request.at; {
 	case at.undecided(&record):
-		f.err = cmp.Or(f.err, errUndecided)
+		f.err = errUndecided
 	case !record.Expired(at.shard):
-		f.request.fill(&record, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || len(record.Value) > f.room})
+		if !f.request.fill(&record, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || len(record.Value) > f.room}) {
+			f.err = errNoRoom
+		}
 		f.room -= len(f.records[i].Value)
 	}
 }

@@ -18,6 +18,15 @@ func (w *worker) handleRequests(requests []*Request) {
 			r.refuse(d)
 			continue
 		}
+		if w.holdForRoom(h, r) {
+			continue
+		}
+		if !r.isRead() && r.isStep() {
+			if d := w.admitStep(h, r); d != nil {
+				r.refuse(d)
+				continue
+			}
+		}
 		if r.isFeedPage() {
 			w.beginPage(h, r, now)
 			continue
@@ -69,9 +78,6 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	}
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
-	}
-	if r.isStep() {
-		return w.admitStep(h, r)
 	}
 	return nil
 }

@@ -41,6 +41,15 @@ func (r Reason) IsOutcome() bool {
 // IsOutcome is Reason.IsOutcome for a whole detail, which may be nil. A wrong type is an outcome too.
 func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.GetWrongType() }
 
+// ShedRetryMs is the least RetryAfterMs of a refusal for which IsShed holds.
+const ShedRetryMs = 1000
+
+// IsShed reports whether a store refuses a request because it has more of its kind than it can serve
+// soon. A router passes that on at once: its retries would only hide the excess until the deadline.
+func (d *ErrorDetail) IsShed() bool {
+	return d.GetReason() == Reason_REASON_BUSY && d.GetRetryAfterMs() >= ShedRetryMs
+}
+
 // DetailOf finds the detail in an error or in its gRPC status. If it returns nil, the caller
 // must decide whether the call may have taken effect.
 func DetailOf(err error) *ErrorDetail {

@@ -31,11 +31,14 @@ const (
 
 // valueLimit returns the largest value that an attempt may fetch, or 0 for no limit.
 func (f *flight) valueLimit() uint32 {
-	if f.releaseMemory != nil || f.req.GetGet() == nil || f.dispatcher.Inflight() <= fewRequests {
+	if f.releaseMemory != nil || !f.getsString() || f.dispatcher.Inflight() <= fewRequests {
 		return 0
 	}
 	return LargeValueBytes
 }
+
+// getsString is false for an op. Only building its reply shows the length, so the store's budget paces those.
+func (f *flight) getsString() bool { return f.req.GetGet() != nil && len(f.req.GetGet().Op) == 0 }
 
 // valueOmitted reports whether the value exceeded the attempt's valueLimit.
 func (f *flight) valueOmitted(r *kvpb.Response) bool {

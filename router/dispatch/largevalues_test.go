@@ -122,3 +122,28 @@ func TestAStaleReadGetsItsLargeValueFromOneReplica(t *testing.T) {
 		t.Errorf("%d reads took %d attempts", reads, n)
 	}
 }
+
+func TestWhatAStoreShedsGoesToTheClientAtOnce(t *testing.T) {
+	h := open(t, 4)
+	var attempts atomic.Int64
+	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		if r.GetGet() == nil && r.GetTxnPrepare() == nil {
+			return nil, false
+		}
+		attempts.Add(1)
+		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "large replies fill it")
+		d.RetryAfterMs = kvpb.ShedRetryMs
+		return routertest.Refuse(d), true
+	})
+	ctx := within(t, 30*time.Second)
+	if _, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("k")}); !kvpb.DetailOf(err).IsShed() || attempts.Swap(0) != 1 {
+		t.Fatalf("a get was repeated, or got %v", err)
+	}
+	overAllShards := &kvpb.BatchWriteRequest{Atomic: true}
+	for key := range byte(64) {
+		overAllShards.Writes = append(overAllShards.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte{key}}}})
+	}
+	if _, err := h.kv.BatchWrite(ctx, overAllShards); !kvpb.DetailOf(err).IsShed() || attempts.Load() > 3 {
+		t.Errorf("a transaction took %d prepares, and got %v", attempts.Load(), err)
+	}
+}

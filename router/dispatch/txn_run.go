@@ -205,10 +205,14 @@ func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*fl
 	return f
 }
 
-// handleBusy reports whether a BUSY ends the flight, as it does for a step that holds locks (X3).
-// Any other flight has the lock that it met resolved, and retries. Its client never sees the lock (X21).
+// handleBusy reports whether a BUSY ends the flight, as it does for a step that holds locks (X3),
+// and if the store sheds the request. Any other flight has the lock that it met resolved, and retries.
+// Its client never sees the lock (X21).
 func (f *flight) handleBusy(d *kvpb.ErrorDetail) (ends bool) {
 	if f.step != nil && f.step.NoWait {
+		return true
+	}
+	if d.IsShed() && f.ambiguousErr == nil && f.req.GetCutStep() == nil { // a cut waits out the rest between two
 		return true
 	}
 	if f.dispatcher.coordinator.IsAbandoned(d.Lock) {

@@ -261,7 +261,7 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 			return
 		}
 		t.retry(d)
-	case mayPass(d):
+	case mayPass(d) && !d.IsShed():
 		t.retry(asRefusal(d))
 	default:
 		t.fail(d)

@@ -14,6 +14,8 @@ type Builder struct {
 	open []aggregate
 	// bounded is set inside Run, where a reply above MaxReply aborts the op.
 	bounded bool
+	// grows, if set, is told of a new size of buf before that is allocated.
+	grows interface{ replyGrows(bytes int) }
 }
 
 type aggregate struct {
@@ -110,11 +112,27 @@ func addWord[T string | []byte](b *Builder, k Kind, word T) {
 
 // kind begins a value with so many bytes of text.
 func (b *Builder) kind(k Kind, textBytes int) {
-	if b.bounded && len(b.buf)+1+binary.MaxVarintLen64+textBytes > MaxReply {
+	needed := len(b.buf) + 1 + binary.MaxVarintLen64 + textBytes
+	if b.bounded && needed > MaxReply {
 		tree.Abort(errReplyTooLarge)
+	}
+	if b.bounded && needed > max(cap(b.buf), smallReplyBytes) {
+		b.grow(needed)
 	}
 	if n := len(b.open); n > 0 {
 		b.open[n-1].len++
 	}
 	b.buf = append(b.buf, byte(k))
+}
+
+// smallReplyBytes is the size up to which append grows a reply.
+const smallReplyBytes = 4 << 10
+
+// grow makes room for so many bytes. With append, a large reply would leave four times its size as garbage.
+func (b *Builder) grow(needed int) {
+	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), MaxReply)
+	if b.grows != nil {
+		b.grows.replyGrows(size)
+	}
+	b.buf = append(make([]byte, 0, size), b.buf...)
 }

@@ -20,6 +20,8 @@ type Stored struct {
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op without one.
 	Now uint64
+	// Meter may be nil.
+	Meter Meter
 }
 
 // Effect is what an op does to its key.
@@ -84,7 +86,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		err = errLoading
 	default:
 		c.typ = s.Type
-		err = c.open(s.Body, s.Nodes, limits)
+		err = c.open(s.Body, c.meter(&s), limits)
 	}
 	if err != nil {
 		return refused(err, 0)

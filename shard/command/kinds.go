@@ -156,6 +156,9 @@ func (k Kind) Name() string { return kinds[k].name }
 // IsWrite reports whether the kind is a client's write of one key.
 func (k Kind) IsWrite() bool { return kinds[k].name != "" }
 
+// RewritesString reports whether the kind is a write that may store the string under its key again.
+func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() && k != Collection }
+
 // IsRead reports whether the kind is an operation of a Txn that only reads.
 func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }
 

@@ -86,9 +86,6 @@ func Matches(r *kvpb.Request, got *kvpb.Response) bool {
 	return kind == kindOfResponse(got) && kinds[kind].matches(r, got)
 }
 
-// IsReadResponse reports whether a response is the result of a request for which IsRead holds.
-func IsReadResponse(r *kvpb.Response) bool { return kinds[kindOfResponse(r)].isRead }
-
 // ValueBytes is the size of the stored data in a response, by which it is charged to a budget.
 func ValueBytes(r *kvpb.Response) int { return kinds[kindOfResponse(r)].valueBytes(r) }
 

@@ -1,0 +1,41 @@
+package collection
+
+import "github.com/miruvor/miruvor/shard/collection/tree"
+
+// Meter bounds the memory of an op. A state machine must have none, because all replicas need the same result.
+type Meter interface {
+	// Allow is told, before each read of a node and each growth of the reply, how many bytes the op may
+	// hold by then. An error ends the op, and Run returns it.
+	Allow(bytes int) error
+}
+
+// metered connects a call to its Meter. The work of the tree stands for its memory.
+type metered struct {
+	call  *call
+	nodes Nodes
+	meter Meter
+}
+
+// meter returns the nodes through which the op must read.
+func (c *call) meter(s *Stored) Nodes {
+	if s.Meter == nil {
+		return s.Nodes
+	}
+	m := &metered{call: c, nodes: s.Nodes, meter: s.Meter}
+	c.reply.grows = m
+	return m
+}
+
+// Node implements Nodes.
+func (m *metered) Node(number uint64) ([]byte, error) {
+	if err := m.meter.Allow(m.call.tree.Work() + cap(m.call.reply.buf)); err != nil {
+		return nil, err
+	}
+	return m.nodes.Node(number)
+}
+
+func (m *metered) replyGrows(bytes int) {
+	if err := m.meter.Allow(m.call.tree.Work() + bytes); err != nil {
+		tree.Abort(err)
+	}
+}
