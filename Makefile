@@ -129,7 +129,7 @@ lint-go: deps $(GOLANGCI)
 	$(WITH_ROCKSDB) $(GOLANGCI) run
 	cd tools/chart && $(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
-	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
+	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-playground .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
 lint-cpp: deps
 	$(WITH_ROCKSDB) scripts/lint-cpp

@@ -2,6 +2,9 @@
 # than a trial, run each storage node on a machine of its own. docs/operations/containers.md
 # shows how to get the authority and the administrator's password.
 #
+# The project is named after this directory, and its volumes after the project: a `name:` here
+# would leave existing volumes unused.
+#
 # The Raft logs are in the host's /dev/shm, so that they outlive the containers:
 # each store makes its directory there, /dev/shm/miruvor-7400/<cluster>/<store>.
 # Do not mount a directory of /dev/shm instead: it is gone after a reboot, and
@@ -89,9 +92,13 @@ services:
       miruvor-router --addr=0.0.0.0:7400 --advertise-addr=router:7400
       --redis-addr=0.0.0.0:7401 --http-addr=0.0.0.0:7402 --metrics-addr=0.0.0.0:7403 --pd=pd:7510 --memory=512MiB
     healthcheck:
-      # The node certificate keeps working when the password is changed.
-      test: [CMD, env, -u, MIRUVOR_PASSWORD_FILE, miructl, cluster, health]
-      interval: 10s
+      # Judges the router alone; miructl cluster health judges the cluster. The image has no curl.
+      test:
+        - CMD
+        - bash
+        - -c
+        - exec 3<>/dev/tcp/127.0.0.1/7403 && printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3 && grep -q '^HTTP/1.. 200 ' <&3
+      interval: 5s
       start_period: 1m
     volumes:
       - secrets:/etc/miruvor:ro

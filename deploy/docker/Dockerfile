@@ -1,4 +1,5 @@
 # Builds one image with every binary; the compose file and the chart choose which one runs.
+# Without a command it runs a whole cluster.
 #
 #     docker build -t miruvor -f deploy/docker/Dockerfile .
 
@@ -11,7 +12,7 @@ RUN go mod download
 COPY . .
 RUN make build
 
-# The chart's hooks need bash and coreutils.
+# The default command, the compose file's check and the chart's hooks need bash, coreutils and grep.
 FROM docker.io/library/debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends librocksdb7.8 ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
@@ -19,6 +20,9 @@ RUN apt-get update && apt-get install -y --no-install-recommends librocksdb7.8 c
     && useradd --uid 7400 --gid 7400 --no-create-home --shell /usr/sbin/nologin miruvor \
     && install -d -o miruvor -g miruvor /data /etc/miruvor
 COPY --from=build /src/bin/miruvor-pd /src/bin/miruvor-kvnode /src/bin/miruvor-router /src/bin/miructl /src/bin/miruload /usr/local/bin/
+COPY deploy/docker/miruvor-playground /usr/local/bin/
 # Kubernetes can check runAsNonRoot only for a number.
 USER 7400:7400
 VOLUME /data
+EXPOSE 7400 7401 7402
+CMD ["miruvor-playground"]

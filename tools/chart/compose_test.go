@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"net/http"
 	"os"
 	"strings"
 	"syscall"
@@ -29,31 +30,70 @@ func TestComposeClusterIsProtectedAndSurvivesDownAndUp(t *testing.T) {
 		check(t, running["router"].prints("", "miructl", "kv", "put", "greeting", "greeting", "--timeout=1m"))
 		app.expectPasswordRequired(t, running["router"].ip+":7402")
 
-		for _, c := range running {
-			c.stop(syscall.SIGTERM)
+		outside := h.create("outside")
+		outside.write("/etc/hosts", []byte(running["router"].ip+" localhost\n"), 0o644) // a published port, and no other name
+		outside.write("/ca.pem", secret("ca.pem"), 0o640)
+		outside.write("/password", secret("admin-password"), 0o640)
+		outside.mount(h.volume("backups"), "/backups", "bind")
+		miructl := []string{"miructl", "--tls-ca=/ca.pem", "--password-file=/password", "--timeout=1m"}
+		check(t, outside.prints("1 key", append(miructl, "backup", "create", "/backups/first", "--users")...))
+		check(t, outside.prints("healthy", append(miructl, "cluster", "health")...))
+
+		// The router cannot announce its stop, and its next container has another host name.
+		for _, name := range []string{"pd", "store-1", "store-2", "store-3"} {
+			running[name].stop(syscall.SIGTERM)
 		}
-		app.expectKey(t, composeUp(h)["router"].ip+":7402", "greeting")
+		running["router"].stop(syscall.SIGKILL)
+		running = composeUp(h)
+		app.expectKey(t, running["router"].ip+":7402", "greeting")
+		h.until("a change of users waits for no former router", func() error {
+			return running["router"].prints("", "sh", "-ec", `out=$(miructl quota set admin --keys 1000 2>&1); case $out in *warning*) echo "$out"; exit 1; esac`)
+		})
+
+		running["store-1"].stop(syscall.SIGKILL)
+		check(t, running["router"].prints("", composeFile(t)["router"].Healthcheck.Test[1:]...))
 	})
 }
 
-func composeUp(h *host) map[string]*container {
+func TestTheComposeCheckFailsForARouterWithoutRoutes(t *testing.T) {
+	isolated(t, func(h *host) {
+		services := composeFile(t)
+		check(t, services["setup"].start(h, "setup").main.Wait())
+		router := services["router"].start(h, "router")
+		h.until("the router listens", func() error {
+			_, err := client{}.do(http.MethodGet, "http://"+router.ip+":7403/healthz", "")
+			return err
+		})
+		if router.prints("", services["router"].Healthcheck.Test[1:]...) == nil {
+			t.Error("the check passes")
+		}
+	})
+}
+
+func composeFile(t *testing.T) map[string]composeService {
 	text, err := os.ReadFile("../../deploy/compose/compose.yaml")
-	check(h.t, err)
+	check(t, err)
 	var file struct{ Services map[string]composeService }
-	check(h.t, yaml.Unmarshal(text, &file))
-	check(h.t, file.Services["setup"].start(h, "setup").main.Wait())
-	delete(file.Services, "setup")
+	check(t, yaml.Unmarshal(text, &file))
+	return file.Services
+}
+
+func composeUp(h *host) map[string]*container {
+	services := composeFile(h.t)
+	check(h.t, services["setup"].start(h, "setup").main.Wait())
+	delete(services, "setup")
 	running := map[string]*container{}
-	for name, service := range file.Services {
+	for name, service := range services {
 		running[name] = service.start(h, name)
 	}
 	running["router"].awaitHealth()
-	check(h.t, running["router"].prints("", file.Services["router"].Healthcheck.Test[1:]...))
+	check(h.t, running["router"].prints("", services["router"].Healthcheck.Test[1:]...))
 	return running
 }
 
 func (s composeService) start(h *host, name string) *container {
 	c := h.create(name)
+	c.hostname = c.ip // Docker gives each container a new one
 	for key, value := range s.Environment {
 		c.env = append(c.env, key+"="+value)
 	}

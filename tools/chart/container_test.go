@@ -90,6 +90,7 @@ func (h *host) volume(name string) string {
 type container struct {
 	host           *host
 	name, ip, root string
+	hostname       string // of the main process; empty keeps that of the host
 	env            []string
 	main           *exec.Cmd
 }
@@ -147,6 +148,11 @@ func (c *container) start(args []string) {
 	check(c.host.t, err)
 	defer output.Close()
 	c.main = c.command(args...)
+	if c.hostname != "" {
+		named := exec.Command("unshare", append([]string{"--uts", "sh", "-ec", `hostname "$0"; exec "$@"`, c.hostname}, c.main.Args...)...)
+		named.Env = c.main.Env
+		c.main = named
+	}
 	c.main.Stdout, c.main.Stderr = output, output
 	check(c.host.t, c.main.Start())
 }
@@ -154,6 +160,14 @@ func (c *container) start(args []string) {
 func (c *container) output() string {
 	text, _ := os.ReadFile(c.root + ".log") // missing before the start
 	return string(text)
+}
+
+// logs fails unless the main process has printed want.
+func (c *container) logs(want string) error {
+	if text := c.output(); !strings.Contains(text, want) {
+		return fmt.Errorf("%s: no %q in\n%s", c.name, want, text)
+	}
+	return nil
 }
 
 // prints runs a command, which must succeed and print want.

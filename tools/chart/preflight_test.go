@@ -76,6 +76,18 @@ func TestNoPodIsStoppedWhileAnEarlierOneIsDown(t *testing.T) {
 	})
 }
 
+// The first store stays pending, as on a node with too few cores.
+func TestAClusterThatHasNeverServedCanBeChanged(t *testing.T) {
+	isolated(t, func(h *host) {
+		const few = "--set=pd.replicas=1,router.replicas=1"
+		k := &kubelet{h, render(t, small, few), map[string]*pod{}}
+		k.startPod("miruvor-pd", 0)
+		store := k.startPod("miruvor-store", 1)
+		h.until("the second store is ready", func() error { return store.probe(store.spec.ReadinessProbe) })
+		k.expectAllowed(few, "--set=store.cpu=100m")
+	})
+}
+
 func TestAnUpdateThatBrokeTheLastPodsCanBeRolledBack(t *testing.T) {
 	isolated(t, func(h *host) {
 		k, _ := install(h, "--set=pd.replicas=1")
