@@ -8648,6 +8648,11 @@ type Response struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The time spent in the store, for latency diagnosis.
 	TookUs uint32 `protobuf:"varint,3,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
+	// From stores to routers, which charge it: the work that the request has caused beyond its own
+	// size, in bytes. Below 64 KiB it is 0.
+	Work uint32 `protobuf:"varint,50,opt,name=work,proto3" json:"work,omitempty"`
+	// Likewise: the bytes by which strings have grown beyond the values in the request.
+	CreatedBytes uint32 `protobuf:"varint,51,opt,name=created_bytes,json=createdBytes,proto3" json:"created_bytes,omitempty"`
 	// Types that are valid to be assigned to Answer:
 	//
 	//	*Response_Error
@@ -8723,6 +8728,20 @@ func (x *Response) GetId() uint64 {
 func (x *Response) GetTookUs() uint32 {
 	if x != nil {
 		return x.TookUs
+	}
+	return 0
+}
+
+func (x *Response) GetWork() uint32 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+func (x *Response) GetCreatedBytes() uint32 {
+	if x != nil {
+		return x.CreatedBytes
 	}
 	return 0
 }
@@ -10139,10 +10158,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
-	"\x04call\"\xeb\r\n" +
+	"\x04call\"\xa4\x0e\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
-	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x122\n" +
+	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
+	"\x04work\x182 \x01(\rR\x04work\x12#\n" +
+	"\rcreated_bytes\x183 \x01(\rR\fcreatedBytes\x122\n" +
 	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
 	"\x03get\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x03get\x12.\n" +
 	"\x03put\x18\x05 \x01(\v2\x1a.miruvor.kv.v1.PutResponseH\x00R\x03put\x127\n" +

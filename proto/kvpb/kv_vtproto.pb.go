@@ -7993,6 +7993,20 @@ func (m *Response) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
+	if m.CreatedBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CreatedBytes))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x98
+	}
+	if m.Work != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Work))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.TookUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TookUs))
 		i--
@@ -12355,6 +12369,12 @@ func (m *Response) SizeVT() (n int) {
 	}
 	if m.TookUs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.TookUs))
+	}
+	if m.Work != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Work))
+	}
+	if m.CreatedBytes != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.CreatedBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -31635,6 +31655,44 @@ func (m *Response) UnmarshalVT(dAtA []byte) error {
 				m.Answer = &Response_PinGet{PinGet: v}
 			}
 			iNdEx = postIndex
+		case 50:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Work", wireType)
+			}
+			m.Work = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Work |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 51:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CreatedBytes", wireType)
+			}
+			m.CreatedBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.CreatedBytes |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
