@@ -19,6 +19,8 @@ type Attachments map[string][]byte
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
+	// StringsAttachment marks a backup from which collections were left out.
+	StringsAttachment = "strings"
 )
 
 const (

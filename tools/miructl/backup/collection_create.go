@@ -71,7 +71,7 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 		if err != nil {
 			return err
 		}
-		r.Start = append(bytes.Clone(record.Key), 0)
+		c.advance(record.Key, r)
 	}
 	return nil
 }

@@ -368,6 +368,28 @@ func TestAnOldClusterRefusesCollectionsBeforeAnyEffect(t *testing.T) {
 	}
 }
 
+func TestStringsOnlyBringsABackupIntoAnOldCluster(t *testing.T) {
+	const texts, collections = 2, filledKeys - 2
+	from, warning := filled(t), ""
+	whole := from.backUp(Options{})
+	only := from.backUp(Options{StringsOnly: true, Warn: func(w string) { warning = w }})
+	attached, err := only.Check(t.Context(), only.at)
+	if err != nil || only.Format != formatOfStrings || attached[StringsAttachment] == nil || !strings.Contains(warning, "lacks 5 collections") {
+		t.Errorf("%+v with %q warns %q: %v", only.Manifest, attached, warning, err)
+	}
+	for _, c := range []struct {
+		from    savedBackup
+		options RestoreOptions
+		leftOut int64
+	}{{only, RestoreOptions{}, 0}, {whole, RestoreOptions{StringsOnly: true, Existing: Fail}, collections}} {
+		to := oldCluster{holding()}
+		got, err := Restore(t.Context(), to, c.from.at, c.from.Manifest, c.options, new(bulk.Progress))
+		if err != nil || got != (Restored{Written: texts, LeftOut: c.leftOut}) || len(to.held) != texts {
+			t.Errorf("%+v: %+v, %v", c.options, got, err)
+		}
+	}
+}
+
 func TestTheLargestElementFitsAndAnExpiredCollectionIsSkipped(t *testing.T) {
 	from, to := newTroubled(t), newTroubled(t)
 	from.do("hset", "large", strings.Repeat("f", collection.MaxName), strings.Repeat("v", collection.MaxValue), "other", "1")

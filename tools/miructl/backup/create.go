@@ -10,8 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
-
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -34,11 +33,16 @@ type Options struct {
 	Patience time.Duration
 	// PartBytes closes a part. The location has the default.
 	PartBytes int64
-	// Attachments are stored beside the keys. Create adds that of its cut to this map.
+	// Attachments are stored beside the keys. Create adds its own to this map.
 	Attachments Attachments
 	Cut         CutOptions
-	// Warn is told of each key that is left out.
+	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
+	StringsOnly bool
+	// Warn is told of keys that are left out, and when the backup waits for the cluster.
 	Warn func(message string)
+
+	// warnAfter is how long a backup waits without a warning: 5 s, except in tests.
+	warnAfter time.Duration
 }
 
 func (o Options) withDefaults(to Location) Options {
@@ -54,6 +58,7 @@ func (o Options) withDefaults(to Location) Options {
 	if o.Warn == nil {
 		o.Warn = func(string) {}
 	}
+	o.warnAfter = cmp.Or(o.warnAfter, 5*time.Second)
 	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, 30*time.Second)
 	return o
 }
@@ -66,27 +71,32 @@ func (o Options) withDefaults(to Location) Options {
 // between Started and Ended, and a key that existed throughout appears exactly once. A collection is
 // always of one moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
-	o = o.withDefaults(to)
-	for restarts := 0; ; restarts++ {
-		c := &creation{to: to, options: o, rateLimiter: newRateLimiter(o.Rate), done: done, manifest: Manifest{
-			Format: formatOfStrings, Cluster: o.Cluster, Shards: o.Shards, Files: []File{},
-		}}
-		err := c.run(ctx, from)
-		if err == nil {
-			return c.manifest, nil
-		}
-		if left := c.undo(ctx); left != nil || ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
-			return Manifest{}, errors.Join(err, left)
-		}
-		var again bool
-		if o.Cut, again = o.Cut.afterLoss(restarts, err); !again {
-			return Manifest{}, err
-		}
-		done.Records.Store(0)
-		done.Bytes.Store(0)
-		done.Retries.Add(1)
+	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
+	err := c.run(ctx, from)
+	if err == nil {
+		return c.manifest, nil
 	}
+	left := c.removeFiles(ctx, 0)
+	if ctx.Err() != nil {
+		err = interrupted{cause: ctx.Err(), removed: left == nil}
+	}
+	return Manifest{}, errors.Join(err, left)
 }
+
+// interrupted replaces the errors that a cancellation causes in the calls under way.
+type interrupted struct {
+	cause   error
+	removed bool
+}
+
+func (i interrupted) Error() string {
+	if i.removed {
+		return "interrupted; its files were removed"
+	}
+	return "interrupted"
+}
+
+func (i interrupted) Unwrap() error { return i.cause }
 
 // creation is a backup that is being written. It claims the location, and then writes the parts,
 // the attachments, their checksums and the manifest. Each file is durable before the next begins,
@@ -96,19 +106,50 @@ type creation struct {
 	options     Options
 	rateLimiter *rateLimiter
 	done        *bulk.Progress
-	manifest    Manifest
-	part        *part // nil between parts
-	order       sequence
-	// written lists the files that may exist, in the order of their creation.
+	// written lists the files that may exist, in the order of their creation. The first is the claim.
 	written []string
+	attempt
+}
+
+// attempt is what a backup forgets when it starts over.
+type attempt struct {
+	manifest Manifest
+	part     *part // nil between parts
+	order    sequence
+	leftOut  int64 // collections
+	// advanced is when the scan last got past a key.
+	advanced time.Time
 }
 
 func (c *creation) run(ctx context.Context, from Source) error {
 	if err := c.claim(ctx); err != nil {
 		return err
 	}
+	for restarts := 0; ; restarts++ {
+		err := c.writeParts(ctx, from)
+		if err == nil {
+			return c.complete(ctx)
+		}
+		if ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
+			return err
+		}
+		var again bool
+		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
+			return err
+		}
+		// Without the right to delete, the next attempt overwrites the parts, and complete names the rest.
+		_ = c.removeFiles(ctx, 1)
+		c.done.Records.Store(0)
+		c.done.Bytes.Store(0)
+		c.done.Restarts.Add(1)
+	}
+}
+
+func (c *creation) writeParts(ctx context.Context, from Source) error {
 	began := time.Now()
-	c.manifest.Started = began.UTC()
+	c.attempt = attempt{advanced: began, manifest: Manifest{
+		Format: formatOfStrings, Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{},
+	}}
 	if err := c.scanCut(ctx, from); err != nil {
 		return err
 	}
@@ -119,59 +160,7 @@ func (c *creation) run(ctx context.Context, from Source) error {
 		return err
 	}
 	c.manifest.Ended = began.Add(time.Since(began)).UTC() // though the clock may have been set
-	return c.complete(ctx)
-}
-
-// scan resumes after the last key on retryable errors, such as a leader change.
-func (c *creation) scan(ctx context.Context, from Source, r client.Range) error {
-	pauses := backoff.NewExponentialBackOff()
-	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
-	since := time.Now()
-	r.WithPieces = true
-	for {
-		before := c.done.Bytes.Load()
-		err := c.stretch(ctx, from, &r)
-		if err == nil || ctx.Err() != nil {
-			return errors.Join(err, ctx.Err())
-		}
-		if c.done.Bytes.Load() > before {
-			since = time.Now()
-			pauses.Reset()
-		}
-		if !errors.As(err, new(*client.Error)) { // of the location
-			return err
-		}
-		stuck := time.Since(since) > c.options.Patience
-		// During an upgrade, the routers that can scan a cut may all be restarting.
-		temporary := bulk.Retryable(err) || r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED)
-		if stuck && r.Cut != nil && temporary { // another cut does without a store that stays down
-			return fmt.Errorf("%w: %w", client.ErrCutLost, err)
-		}
-		if stuck || !temporary {
-			return fmt.Errorf("behind key %q: %w", r.Start, err)
-		}
-		c.done.Retries.Add(1)
-		select {
-		case <-time.After(pauses.NextBackOff()):
-		case <-ctx.Done():
-		}
-	}
-}
-
-func (c *creation) stretch(ctx context.Context, from Source, r *client.Range) error {
-	var w window
-	for record, err := range from.Scan(ctx, *r) {
-		if err != nil {
-			return cmp.Or(c.writeWindow(ctx, from, &w, r), err)
-		}
-		if !w.add(record) {
-			continue
-		}
-		if err := c.writeWindow(ctx, from, &w, r); err != nil {
-			return err
-		}
-	}
-	return c.writeWindow(ctx, from, &w, r)
+	return nil
 }
 
 func recordOfString(record client.Record) *kvpb.Record {
@@ -204,7 +193,9 @@ func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
 		if err != nil {
 			return err
 		}
-		c.written = append(c.written, name)
+		if !slices.Contains(c.written, name) {
+			c.written = append(c.written, name)
+		}
 		if c.part, err = newPart(file, name); err != nil {
 			return err
 		}
@@ -235,6 +226,14 @@ func (c *creation) closePart(ctx context.Context) error {
 
 // complete writes the files that follow the parts.
 func (c *creation) complete(ctx context.Context) error {
+	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
+		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
+			pathOf(c.to, partName(parts))))
+	}
+	if c.leftOut > 0 {
+		c.options.Attachments[StringsAttachment] = fmt.Appendf(nil, `{"collections_left_out":%d}`, c.leftOut)
+		c.options.Warn("the backup holds only strings, and lacks " + plural.Of(c.leftOut, "collection"))
+	}
 	manifest, err := json.MarshalIndent(c.manifest, "", "  ")
 	if err != nil {
 		return err
@@ -260,22 +259,24 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 	return c.to.WriteFile(ctx, name, data)
 }
 
-// undoTimeout bounds the removal of one file, which also runs after Ctrl-C.
-const undoTimeout = 10 * time.Second
+// removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
+const removeTimeout = 10 * time.Second
 
-// undo removes only this backup's files, the newest first, and stops at an error. So what remains
-// is either whole or has no manifest, and is still claimed.
-func (c *creation) undo(ctx context.Context) error {
+// removeFiles removes this backup's files but the first keep, the newest first, and stops at an error.
+// So what remains is either whole or has no manifest, and is still claimed.
+func (c *creation) removeFiles(ctx context.Context, keep int) error {
 	if c.part != nil {
 		c.part.abandon()
+		c.part = nil
 	}
-	for _, name := range slices.Backward(c.written) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
-		err := c.to.Remove(ctx, name)
+	for last := len(c.written) - 1; last >= keep; last-- {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
+		err := c.to.Remove(ctx, c.written[last])
 		cancel()
 		if err != nil {
 			return fmt.Errorf("files of this backup may remain in %s: %w", c.to, err)
 		}
+		c.written = c.written[:last]
 	}
 	return nil
 }

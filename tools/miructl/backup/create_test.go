@@ -138,6 +138,8 @@ func TestAFailedOrInterruptedBackupLeavesNoFiles(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "b")
 		if err := run(dir); err == nil {
 			t.Errorf("%s: no error", name)
+		} else if name == "interrupted" && err.Error() != "interrupted; its files were removed" {
+			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the directory is still there: %v", name, err)

@@ -116,6 +116,40 @@ func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
 	}
 }
 
+// keepsFiles is a location in which files can be overwritten, and not removed.
+type keepsFiles struct{ Location }
+
+func (k keepsFiles) Create(name string) (Writer, error) {
+	if err := k.Location.Remove(context.Background(), name); err != nil {
+		return nil, err
+	}
+	return k.Location.Create(name)
+}
+
+func (keepsFiles) Remove(context.Context, string) error { return errors.New("access denied") }
+
+func TestABackupStartsOverWithoutTheRightToDelete(t *testing.T) {
+	from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_CUT_LOST)}
+	to, done := keepsFiles{Directory(t.TempDir())}, new(bulk.Progress)
+	m, err := Create(t.Context(), from, to, from.options(true), done)
+	if err != nil || m.Keys != 200 || done.Restarts.Load() != 1 || done.Retries.Load() != 0 {
+		t.Fatalf("%d keys after %d restarts and %d retries: %v", m.Keys, done.Restarts.Load(), done.Retries.Load(), err)
+	}
+	if err := m.Verify(t.Context(), to, done); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestABackupSaysOnceThatItWaitsForAStore(t *testing.T) {
+	from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_NO_QUORUM)}
+	o := from.options(true)
+	o.Warn, o.warnAfter, o.Patience = o.Cut.Warn, time.Nanosecond, 200*time.Millisecond
+	_, err := Create(t.Context(), from, Directory(t.TempDir()), o, new(bulk.Progress))
+	if w := from.warnings; err != nil || len(w) != 2 || !strings.Contains(w[0], "waits for the cluster") || !strings.Contains(w[0], "NO_QUORUM") {
+		t.Errorf("warnings %q: %v", w, err)
+	}
+}
+
 func TestABackupRenewsItsCutWhileItsScanWaits(t *testing.T) {
 	from := &cutSource{renewed: make(chan struct{})}
 	o := from.options(true)

@@ -37,6 +37,8 @@ type RestoreOptions struct {
 	Merge bool
 	// Existing is Skip if it is empty.
 	Existing Existing
+	// StringsOnly leaves out the collections, which a cluster below their feature level cannot hold.
+	StringsOnly bool
 	// DryRun looks at everything and writes nothing.
 	DryRun bool
 	// Patience is how long to try again with one batch. Default 1 min.
@@ -86,6 +88,8 @@ type Restored struct {
 	Existing int64 `json:"existing"`
 	// Expired is how many had gone by now, by the clock of this machine.
 	Expired int64 `json:"expired"`
+	// LeftOut is how many collections StringsOnly has left out.
+	LeftOut int64 `json:"collections_left_out,omitempty"`
 	// Unknown is how many may or may not be written, or are half loaded. It is 0 unless Restore fails.
 	Unknown int64 `json:"-"`
 }
@@ -100,7 +104,7 @@ func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreO
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
-	if err := probes.Check(ctx, to, r.retries(), done); err != nil {
+	if err := r.checkLevel(ctx, probes); err != nil {
 		return Restored{}, err
 	}
 	if !o.Merge {
@@ -140,12 +144,12 @@ type restoration struct {
 	// large is the latest collection of several pieces. The reader of the backup owns it.
 	large *bulk.CollectionLoad
 
-	written, existing, expired, unknown atomic.Int64
-	conflict                            atomic.Pointer[[]byte] // a key that the cluster holds
+	written, existing, expired, leftOut, unknown atomic.Int64
+	conflict                                     atomic.Pointer[[]byte] // a key that the cluster holds
 }
 
 func (r *restoration) counted() Restored {
-	return Restored{Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), Unknown: r.unknown.Load()}
+	return Restored{Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), LeftOut: r.leftOut.Load(), Unknown: r.unknown.Load()}
 }
 
 // reset forgets what the survey counted.
@@ -153,6 +157,19 @@ func (r *restoration) reset() {
 	r.written.Store(0)
 	r.existing.Store(0)
 	r.expired.Store(0)
+	r.leftOut.Store(0)
+}
+
+// checkLevel fails if the cluster cannot hold the collections that are to be written.
+func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error {
+	if r.options.StringsOnly {
+		return nil
+	}
+	err := probes.Check(ctx, r.to, r.retries(), r.done)
+	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
+		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
+	}
+	return err
 }
 
 func (r *restoration) mustBeEmpty(ctx context.Context) error {
@@ -195,6 +212,11 @@ func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
 	for record, err := range m.records(reading, from) {
 		if stopped = err; stopped != nil {
 			break
+		}
+		if r.options.StringsOnly && isPiece(record) {
+			r.leftOut.Add(keysIn(record))
+			r.progress(record)
+			continue
 		}
 		if p := pieceOf(record); p.Offset > 0 || !p.Last {
 			if stopped = doLarge(ctx, record); stopped != nil {

@@ -68,6 +68,8 @@ type Progress struct {
 	Bytes   atomic.Int64 // of the file, read
 	Retries atomic.Int64 // attempts after the first
 	Expired atomic.Int64 // skipped
+	// Restarts is how often the whole run has started over.
+	Restarts atomic.Int64
 }
 
 const (

@@ -26,6 +26,8 @@ type createFlags struct {
 	rate  uint64
 	users bool
 	cut   string
+
+	stringsOnly bool
 }
 
 func newBackupCreate(e *env) *cobra.Command {
@@ -48,6 +50,7 @@ be read, the backup is made without them, with a warning.` + locationHelp,
 	s3 := addS3Flags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
+	cmd.Flags().BoolVar(&flags.stringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
 	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (warn if it cannot be), require or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !slices.Contains([]string{"auto", "require", "off"}, flags.cut) {
@@ -84,6 +87,7 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 		return err
 	}
 	o.Rate = flags.rate
+	o.StringsOnly = flags.stringsOnly
 	o.Warn = func(message string) { warnf(cmd, "%s", message) }
 	o.Attachments = e.attachments(ctx, cmd, flags)
 	if flags.cut != "off" {
@@ -97,7 +101,7 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	if err != nil {
 		return backupError(fmt.Errorf("stopped after %s; no backup was made: %w", plural.Of(p.Records.Load(), "key"), err))
 	}
-	view := createdView{viewBackup(to, m, o.Attachments), p.Retries.Load(), time.Since(begin).Seconds()}
+	view := createdView{viewBackup(to, m, o.Attachments), p.Retries.Load(), p.Restarts.Load(), time.Since(begin).Seconds()}
 	return e.show(cmd, view, view.show)
 }
 
@@ -143,15 +147,17 @@ func (e *env) origin(ctx context.Context) (o backup.Options, keys int64, err err
 
 type createdView struct {
 	backupView
-	Retries int64   `json:"retries"`
-	Seconds float64 `json:"seconds"`
+	Retries  int64   `json:"retries"`
+	Restarts int64   `json:"restarts"`
+	Seconds  float64 `json:"seconds"`
 }
 
 func (v createdView) show(out io.Writer) {
 	fmt.Fprintf(out, "%s: %s, %s in %s of %s; %.1f s (%s/s)", v.Dir, plural.Of(v.Keys, "key"), bytesText(uint64(v.Bytes)),
 		plural.Of(v.Files, "file"), bytesText(uint64(v.Stored)), v.Seconds, perSecond(v.Bytes, v.Seconds))
-	if v.Retries > 0 {
-		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
+	fmt.Fprint(out, retriesText(v.Retries))
+	if v.Restarts > 0 {
+		fmt.Fprintf(out, ", started over %s", plural.Of(v.Restarts, "time"))
 	}
 	moment := "not one moment"
 	if v.Cut != nil {

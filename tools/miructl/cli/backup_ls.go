@@ -99,7 +99,7 @@ type backupView struct {
 	Files    int       `json:"files"`
 	// Collections is how many of the keys are no strings.
 	Collections int64    `json:"collections,omitempty"`
-	Holds       []string `json:"holds,omitempty"` // keys, settings, users
+	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
 
 	Kind string      `json:"kind,omitempty"` // cut, scan
 	Cut  *backup.Cut `json:"cut,omitempty"`
@@ -112,7 +112,11 @@ func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachmen
 		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(),
 	}
 	for _, name := range attached.Names() {
-		if name != backup.CutAttachment {
+		switch name {
+		case backup.CutAttachment:
+		case backup.StringsAttachment:
+			v.Holds[0] = name
+		default:
 			v.Holds = append(v.Holds, name)
 		}
 	}

@@ -54,6 +54,8 @@ fail, it holds a key or user of the backup.` + locationHelp,
 	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge or --no-keys)")
 	cmd.Flags().BoolVar(&r.users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&r.noKeys, "no-keys", false, "restore only what --settings and --users ask for")
+	cmd.Flags().BoolVar(&r.options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
+	cmd.MarkFlagsMutuallyExclusive("no-keys", "strings-only")
 	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask before existing keys or users are overwritten")
 	cmd.Flags().BoolVar(&r.options.DryRun, "dry-run", false, "check everything, and write nothing")
 	cmd.Flags().DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one batch")
@@ -156,6 +158,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	restored, err := backup.Restore(ctx, backup.To(kv), r.from, r.manifest, r.options, &p)
 	finish()
 	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
+	err = causeOfStop(ctx, err)
 	if err == nil || restored.Written+restored.Unknown == 0 {
 		return backupError(err)
 	}
@@ -163,7 +166,11 @@ func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	if r.options.Existing == backup.Overwrite {
 		resume = backup.Overwrite
 	}
-	err = fmt.Errorf("stopped after %s written: %w\nResume with --merge --existing %s.", plural.Of(restored.Written, "key"), err, resume)
+	flags := "--merge --existing " + string(resume)
+	if r.options.StringsOnly {
+		flags += " --strings-only"
+	}
+	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, resumeText(err, flags))
 	return withUnknown(backupError(err), restored.Unknown)
 }
 
@@ -193,10 +200,10 @@ func (v restoredView) show(out io.Writer) {
 		}
 		fmt.Fprintf(out, "%s: %s %s, %d that the cluster held, %d expired; %.1f s", v.Dir, plural.Of(v.Written, "key"), written, v.Existing, v.Expired, v.Seconds)
 	}
-	if v.Retries > 0 {
-		fmt.Fprintf(out, ", %s after the first", plural.Of(v.Retries, "attempt"))
+	fmt.Fprintln(out, retriesText(v.Retries))
+	if v.LeftOut > 0 {
+		fmt.Fprintf(out, "left out: %s\n", plural.Of(v.LeftOut, "collection"))
 	}
-	fmt.Fprintln(out)
 	v.showChanges(out)
 }
 

@@ -134,7 +134,7 @@ func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot 
 	snapshot, err = importer.Take(ctx, source, r.prefix, list, &seen)
 	finish()
 	if err != nil {
-		err = fmt.Errorf("nothing was imported: %w", err)
+		err = fmt.Errorf("nothing was imported: %w", causeOfStop(ctx, err))
 	}
 	if errors.Is(err, importer.ErrUnreachable) {
 		err = unreachable{err}
@@ -150,11 +150,7 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 	finish()
 	r.view.Written, r.view.Kept, r.view.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
 	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
-		err = fmt.Errorf("stopped after %s: %w", plural.Of(r.view.Written, "key"), err)
-		if !r.overwrite {
-			err = fmt.Errorf("%w\nResume with --merge.", err)
-		}
-		return withUnknown(err, int64(stopped.Unknown))
+		return r.explainStop(causeOfStop(ctx, err), int64(stopped.Unknown))
 	}
 	finish = r.begin("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
 	found, err := target.Compare(ctx, snapshot, &compared)
@@ -163,12 +159,24 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 		err = negative{err}
 	}
 	if err != nil {
-		return fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.view.Written, "key"), err)
+		return fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.view.Written, "key"), causeOfStop(ctx, err))
 	}
 	differences := viewDifferences(found, r.show)
 	r.view.Compared, r.view.Differences, r.view.Shown = compared.Records.Load(), differences.Differences, differences.Shown
 	r.view.Imported = true
 	return nil
+}
+
+// explainStop offers to resume only if there is something to resume.
+func (r *importRun) explainStop(cause error, unknown int64) error {
+	if r.view.Written+unknown == 0 {
+		return fmt.Errorf("nothing was imported: %w", cause)
+	}
+	flag := "--merge"
+	if r.overwrite {
+		flag = "--overwrite"
+	}
+	return withUnknown(fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.view.Written, "key"), cause, resumeText(cause, flag)), unknown)
 }
 
 // begin names a step, and shows its progress in keys and elements until finish is called.
