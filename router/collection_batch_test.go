@@ -74,6 +74,20 @@ func TestEachLoadOfABatchHasItsOwnOutcome(t *testing.T) {
 		}
 	}
 
+	if _, err := c.Put(t.Context(), []byte("{a}text"), make([]byte, 1<<20)); err != nil {
+		t.Fatal(err)
+	}
+	for _, neighbour := range []string{"kept", "{a}text"} {
+		key := "{a}beside " + neighbour
+		got, err = c.BatchLoad(t.Context(),
+			client.LoadOp{Key: []byte(neighbour), Piece: hashPiece(0, 2, true), Options: options[:1]},
+			client.LoadOp{Key: []byte(key), Piece: hashPiece(0, 2, true)},
+		)
+		if _, pieces := dumpFields(t, c, key, client.Source{}); err != nil || got[0].Applied || got[0].Err != nil || len(pieces) != 1 || got[1].Version != pieces[0].Version {
+			t.Errorf("%s: %+v, %v", key, got, err)
+		}
+	}
+
 	valid := client.LoadOp{Key: []byte("first"), Piece: hashPiece(0, 1, true)}
 	for name, loads := range map[string][]client.LoadOp{"none": nil, "no key": {valid, {Piece: valid.Piece}}, "no piece": {valid, {Key: valid.Key}}} {
 		if _, err := c.BatchLoad(t.Context(), loads...); !errors.Is(err, client.ErrRefused) {
