@@ -78,6 +78,19 @@ func ParsePiece(b []byte) (Piece, error) {
 	return p, nil
 }
 
+// Extent says which elements of its collection a piece holds.
+type Extent struct {
+	Offset, End uint64
+	Last        bool
+}
+
+// ExtentOf reads only the header of a valid piece.
+func ExtentOf(b []byte) Extent {
+	d := decoder{rest: b}
+	p := parsePieceHeader(&d)
+	return Extent{Offset: p.Offset, End: p.Offset + d.number(), Last: p.Last}
+}
+
 func parsePieceHeader(d *decoder) Piece {
 	p := Piece{Type: Type(d.byte())}
 	last := d.byte()

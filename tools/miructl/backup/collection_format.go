@@ -36,18 +36,23 @@ func checkPiece(r *kvpb.Record) error {
 	return nil
 }
 
-// pieceOf decodes a record that has passed checkPiece. A string counts as a first and last piece.
+// pieceOf decodes a record that has passed checkPiece.
 func pieceOf(r *kvpb.Record) client.Piece {
-	if !isPiece(r) {
-		return client.Piece{Last: true}
-	}
 	p, _ := bulk.ParsePiece(r.Value)
 	return p
 }
 
+// extentOf takes a string for a first and last piece.
+func extentOf(r *kvpb.Record) collection.Extent {
+	if !isPiece(r) {
+		return collection.Extent{Last: true}
+	}
+	return collection.ExtentOf(r.Value)
+}
+
 // keysIn is 1 for the record with which a key begins, and otherwise 0.
 func keysIn(r *kvpb.Record) int64 {
-	if pieceOf(r).Offset > 0 {
+	if extentOf(r).Offset > 0 {
 		return 0
 	}
 	return 1
@@ -61,7 +66,7 @@ type sequence struct {
 }
 
 func (s *sequence) accept(r *kvpb.Record) error {
-	p, last := pieceOf(r), s.last
+	p, last := extentOf(r), s.last
 	switch {
 	case s.awaited > 0 && (!bytes.Equal(r.Key, last.Key) || r.Type != last.Type || r.Version != last.Version || p.Offset != s.awaited):
 		return s.end()
@@ -70,7 +75,7 @@ func (s *sequence) accept(r *kvpb.Record) error {
 	case s.awaited == 0 && p.Offset > 0:
 		return fmt.Errorf("%w: key %q lacks its first piece", ErrDamaged, r.Key)
 	}
-	s.last, s.awaited = r, p.Offset+uint64(len(p.Elements))
+	s.last, s.awaited = r, p.End
 	if p.Last {
 		s.awaited = 0
 	}

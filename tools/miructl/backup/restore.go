@@ -218,7 +218,7 @@ func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
 			r.progress(record)
 			continue
 		}
-		if p := pieceOf(record); p.Offset > 0 || !p.Last {
+		if p := extentOf(record); p.Offset > 0 || !p.Last {
 			if stopped = doLarge(ctx, record); stopped != nil {
 				break
 			}
