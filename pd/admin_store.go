@@ -31,9 +31,9 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 		var change func(*metapb.Store) error
 		switch req.Action {
 		case pdpb.StoreAction_STORE_ACTION_DRAIN:
-			resp.Statement, change, err = c.drain(info)
+			resp.Statement, change, err = c.drain(info, req.DryRun)
 		case pdpb.StoreAction_STORE_ACTION_UNDRAIN:
-			resp.Statement, change = undrain(info)
+			resp.Statement, change = undrain(info, req.DryRun)
 		case pdpb.StoreAction_STORE_ACTION_REMOVE:
 			resp.Statement, change, err = c.remove(info)
 		case pdpb.StoreAction_STORE_ACTION_LABEL:
@@ -70,7 +70,7 @@ func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 	return nil
 }
 
-func (c *coordinator) drain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error, error) {
+func (c *coordinator) drain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store) error, error) {
 	if info.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return nil, nil, meta.Refuse("store %v was removed", info.ID)
 	}
@@ -78,14 +78,21 @@ func (c *coordinator) drain(info *cluster.StoreInfo) ([]string, func(*metapb.Sto
 		return nil, nil, meta.Refuse("%v", err)
 	}
 	left := c.drainProgress(info.ID)
+	toMove := fmt.Sprintf("%s, %s to move", plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft))
+	if dryRun {
+		return []string{fmt.Sprintf("store %v will be drained: %s; it will get no new replicas", info.ID, toMove)}, nil, nil
+	}
 	notes := []string{
-		fmt.Sprintf("store %v is draining: %s, %s to move; it gets no new replicas", info.ID, plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft)),
+		fmt.Sprintf("store %v is draining: %s; it gets no new replicas", info.ID, toMove),
 		fmt.Sprintf("`miructl op watch` shows the progress; `miructl store undrain %v` cancels the drain", info.ID),
 	}
 	return notes, func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
 }
 
-func undrain(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
+func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store) error) {
+	if dryRun {
+		return []string{fmt.Sprintf("store %v will stop draining, and get its share again", info.ID)}, nil
+	}
 	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)},
 		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }

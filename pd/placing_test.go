@@ -106,8 +106,19 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 8})
 	m := startMoving(t, p.Addr(), 3, 8)
 	waitRunning(t, m.client, 8)
+	waittest.UntilNil(t, "a move is refused with the reason", func() error {
+		_, err := m.client.Placement().ChangeShard(t.Context(), &pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_MOVE, Shard: 1, From: 1, DryRun: true})
+		if err == nil || !strings.Contains(err.Error(), "(stores 1, 2, 3: it has a replica of the shard): add a store") {
+			return fmt.Errorf("the answer is %w", err)
+		}
+		return nil
+	})
 	m.join()
 	m.rests(1, 2, 3, 4)
+	plan, err := m.client.Placement().SteerStore(t.Context(), &pdpb.SteerStoreRequest{Store: 1, Action: pdpb.StoreAction_STORE_ACTION_DRAIN, DryRun: true})
+	if len(plan.GetStatement()) != 1 || !strings.HasPrefix(plan.Statement[0], "store 1 will be drained") {
+		t.Errorf("the plan of a drain is %v: %v", plan, err)
+	}
 
 	change := func(store uint64, action pdpb.StoreAction) error {
 		_, err := m.client.Placement().SteerStore(t.Context(), &pdpb.SteerStoreRequest{Store: store, Action: action})
