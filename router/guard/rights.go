@@ -252,7 +252,8 @@ func (k check) deny(need access.Right, target string) *kvpb.ErrorDetail {
 	if k.err != nil {
 		return k.caller.refuseCaller(k.view, k.action, target)
 	}
-	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for %s: it needs %v on %s", k.name, k.action, need, target)
+	// The action is left to the audit log: it often names a step, and not what the user has asked for.
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, target)
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
 
