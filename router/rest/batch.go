@@ -22,6 +22,7 @@ type batchResponse struct {
 // found is the answer to a get of a batch.
 type found struct {
 	Found       bool      `json:"found"`
+	Type        string    `json:"type,omitempty"`
 	Value       *string   `json:"value,omitempty"`
 	ValueBase64 []byte    `json:"value_base64,omitempty"`
 	Version     number    `json:"version,omitempty"`
@@ -60,6 +61,7 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 type batch struct {
 	atomic    bool // all or nothing; there are no reads
 	oneMoment bool // of the reads
+	withTypes bool // a get accepts a collection
 	size      int
 	writes    []*kvpb.Write
 	writesAt  []int
@@ -80,6 +82,8 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 			b.atomic, err = v.bool()
 		case "one_moment":
 			b.oneMoment, err = v.bool()
+		case "with_types":
+			b.withTypes, err = v.bool()
 		case "operations":
 			operations = v
 			if v[0] != '[' {
@@ -145,7 +149,7 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 		}
 	}
 	if len(b.reads) > 0 {
-		read, err := kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: b.reads, OneMoment: b.oneMoment})
+		read, err := kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: b.reads, OneMoment: b.oneMoment, WithTypes: b.withTypes})
 		if err != nil && len(b.writes) == 0 {
 			return all, err
 		}
@@ -191,8 +195,8 @@ func readOf(a *kvpb.BatchGetAnswer) any {
 }
 
 func foundOf(v *kvpb.GetResponse) found {
-	got := found{Found: v.GetFound(), Version: number(v.GetVersion()), Expires: timestamp(v.GetExpiryMs())}
-	if got.Found {
+	got := found{Found: v.GetFound(), Type: typeName(v.GetType()), Version: number(v.GetVersion()), Expires: timestamp(v.GetExpiryMs())}
+	if got.Found && got.Type == "" {
 		got.Value, got.ValueBase64 = split(v.Value)
 	}
 	return got
