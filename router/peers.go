@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/resp"
 )
@@ -33,8 +34,19 @@ func (r *Router) joinRouters(registry *prometheus.Registry) error {
 		Log:       r.config.Log,
 	})
 	r.mesh.Register(registry)
-	relaypb.RegisterRelayServer(r.grpc.services, r.mesh)
+	relaypb.RegisterRelayServer(r.grpc.services, relay{r.mesh})
 	return nil
+}
+
+// relay tells the links of other routers from the connections of clients.
+type relay struct{ *pubsub.Mesh }
+
+func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {
+	response, err := r.Mesh.Forward(ctx, request)
+	if err == nil {
+		load.MarkRouter(ctx)
+	}
+	return response, err
 }
 
 // peerAddr is where other routers reach this one. A wildcard host is replaced by the address of

@@ -1266,7 +1266,8 @@ type Client struct {
 	IdleMs        int64  `protobuf:"varint,6,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
 	ReceivedBytes uint64 `protobuf:"varint,7,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
 	SentBytes     uint64 `protobuf:"varint,8,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
-	// The remaining fields are for Redis. Names are cut at 128 bytes.
+	// The remaining fields are for Redis. Names are cut at 128 bytes. A connection from another router
+	// has the name "miruvor-router".
 	Id            int64  `protobuf:"varint,9,opt,name=id,proto3" json:"id,omitempty"`
 	Name          string `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`
 	Library       string `protobuf:"bytes,11,opt,name=library,proto3" json:"library,omitempty"`

@@ -66,7 +66,8 @@ func TestASampleDescribesOnlyItsInterval(t *testing.T) {
 	requests := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "miruvor_router_requests_total"}, []string{"call", "outcome"})
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "miruvor_router_request_seconds", Buckets: []float64{1, 2, 4}}, []string{"call"})
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(requests, seconds)
+	readOnlyTxns := prometheus.NewCounter(prometheus.CounterOpts{Name: "miruvor_router_read_only_txns_total"})
+	registry.MustRegister(requests, seconds, readOnlyTxns)
 	serve := func(n int, call, outcome string, took float64) {
 		for range n {
 			requests.WithLabelValues(call, outcome).Inc()
@@ -76,7 +77,12 @@ func TestASampleDescribesOnlyItsInterval(t *testing.T) {
 	traffic := &traffic{source: registry}
 	serve(1000, "get", "deadline", 9)
 	traffic.sample(time.Unix(1, 0))
-	serve(80, "get", "ok", 0.1)
+	serve(50, "get", "ok", 0.1)
+	serve(20, "collection_read", "ok", 0.1)
+	serve(10, "txn", "ok", 0.1)
+	readOnlyTxns.Add(10)
+	serve(500, "feed_page", "ok", 3)
+	serve(500, "wait", "deadline", 3)
 	serve(18, "put", "ok", 1.5)
 	serve(2, "put", "busy", 3)
 	traffic.sample(time.Unix(3, 0))

@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 const (
@@ -94,8 +96,11 @@ func totalsOf(families []*dto.MetricFamily, now time.Time) totals {
 			switch family.GetName() {
 			case "miruvor_router_requests_total":
 				t.addRequests(label(m, "call"), label(m, "outcome"), m.GetCounter().GetValue())
+			case "miruvor_router_read_only_txns_total": // which the call txn counts as writes
+				t.reads += m.GetCounter().GetValue()
+				t.writes -= m.GetCounter().GetValue()
 			case "miruvor_router_request_seconds":
-				t.addLatencies(m.GetHistogram())
+				t.addLatencies(label(m, "call"), m.GetHistogram())
 			}
 		}
 	}
@@ -112,18 +117,22 @@ func label(m *dto.Metric, name string) string {
 }
 
 func (t *totals) addRequests(call, outcome string, n float64) {
-	switch {
+	switch access := request.CallOf(call).Access; {
+	case access == request.Internal:
 	case outcome != "ok":
 		t.failures[outcome] += n
-	case call == "get", call == "scan_page":
+	case access == request.ClientRead:
 		t.reads += n
-	default:
+	case access == request.ClientWrite:
 		t.writes += n
 	}
 }
 
 // addLatencies adds the histogram of one call. All have the same buckets.
-func (t *totals) addLatencies(h *dto.Histogram) {
+func (t *totals) addLatencies(call string, h *dto.Histogram) {
+	if request.CallOf(call).Access == request.Internal {
+		return
+	}
 	t.requests += float64(h.GetSampleCount())
 	for i, bucket := range h.GetBucket() {
 		if i == len(t.bounds) {
@@ -136,9 +145,10 @@ func (t *totals) addLatencies(h *dto.Histogram) {
 
 func (t *totals) since(before totals) sample {
 	seconds := t.at.Sub(before.at).Seconds()
+	// The counters are read one after the other, so the writes can step back by a read-only transaction.
 	s := sample{
 		AtMs:     t.at.UnixMilli(),
-		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths((t.writes - before.writes) / seconds)},
+		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths(max(0, t.writes-before.writes) / seconds)},
 		Failures: map[string]float64{},
 		P50:      t.percentile(before, 0.5),
 		P99:      t.percentile(before, 0.99),

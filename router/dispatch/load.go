@@ -25,7 +25,7 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 // may quote keys.
 func (f *flight) keepSlow(outcome string, s stages) {
 	slow := &loadpb.SlowRequest{
-		AtMs: time.Now().UnixMilli(), Call: f.name, Outcome: outcome, Attempts: uint32(f.attempts), Store: uint64(f.store),
+		AtMs: time.Now().UnixMilli(), Call: request.CallOf(f.name).Shown, Outcome: outcome, Attempts: uint32(f.attempts), Store: uint64(f.store),
 		TookUs: s.total.Microseconds(), RouterUs: s.router.Microseconds(), WireUs: s.wire.Microseconds(), StoreUs: s.store.Microseconds(),
 	}
 	if f.route != nil {

@@ -20,6 +20,7 @@ type metrics struct {
 	calls    map[string]callMetrics
 
 	multiHashBatches prometheus.Counter
+	readOnlyTxns     prometheus.Counter
 	txns             *txnMetrics
 }
 
@@ -43,6 +44,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "miruvor_router_multi_hash_atomic_batches_total",
 			Help: "Atomic batches and MSETNX whose keys have several hashes. Below feature level 6 they fail once a split separates the keys.",
 		}),
+		readOnlyTxns: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "miruvor_router_read_only_txns_total", Help: "Successful requests of the call txn that have no writes.",
+		}),
 		calls: map[string]callMetrics{},
 		txns:  newTxnMetrics(r),
 	}
@@ -64,13 +68,13 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), m.seconds.WithLabelValues(call)}
 	}
-	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, stages, m.seconds)
+	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, m.readOnlyTxns, stages, m.seconds)
 	return m
 }
 
 // RequestMetrics returns the counts and latencies of requests, for a second registry.
 func (d *Dispatcher) RequestMetrics() []prometheus.Collector {
-	return []prometheus.Collector{d.metrics.requests, d.metrics.seconds}
+	return []prometheus.Collector{d.metrics.requests, d.metrics.seconds, d.metrics.readOnlyTxns}
 }
 
 // register creates the metrics of admission.
@@ -98,6 +102,9 @@ func (m *metrics) record(f *flight, r *kvpb.Response, s stages) {
 		return
 	}
 	call.ok.Inc()
+	if !f.write && f.req.GetTxn() != nil {
+		m.readOnlyTxns.Inc()
+	}
 	m.stages[0].Observe(s.router.Seconds())
 	m.stages[1].Observe(s.wire.Seconds())
 	m.stages[2].Observe(s.store.Seconds())

@@ -65,7 +65,7 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	}
 	f.keepSlow(outcome, s)
 	attrs := []slog.Attr{
-		slog.String("call", f.name), slog.String("key", excerpt(request.Key(f.req))), slog.String("outcome", outcome),
+		slog.String("call", request.CallOf(f.name).Shown), slog.String("key", excerpt(request.Key(f.req))), slog.String("outcome", outcome),
 		slog.Duration("took", s.total), slog.Duration("router", s.router), slog.Duration("wire", s.wire), slog.Duration("store_took", s.store),
 		slog.Int("attempts", f.attempts),
 	}

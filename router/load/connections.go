@@ -51,6 +51,7 @@ type conn struct {
 	local    localAddr
 	user     atomic.Pointer[string]  // of the last call, without a session
 	session  atomic.Pointer[Session] // nil for gRPC and HTTP
+	ofRouter atomic.Bool             // another router has opened it
 }
 
 // localAddr leads from a call to its connection without a lookup. Addresses are the one property
@@ -126,6 +127,16 @@ func AttachCaller(local any, caller *guard.Caller) {
 	}
 }
 
+// routerName is the name of the connections that other routers have opened.
+const routerName = "miruvor-router"
+
+// MarkRouter lists the connection of a call as that of another router. It grants nothing.
+func MarkRouter(ctx context.Context) {
+	if c := connOfCall(ctx); c != nil {
+		c.ofRouter.Store(true)
+	}
+}
+
 // AttachSession lets a session describe and end the connection with this local address.
 func AttachSession(local net.Addr, s Session) {
 	if c := connOf(local); c != nil {
@@ -153,6 +164,9 @@ func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
 	if user := c.user.Load(); user != nil {
 		d.User = cmp.Or(*user, access.DefaultUser) // the callers of an open cluster have no name
+	}
+	if c.ofRouter.Load() {
+		d.Name = routerName
 	}
 	if s := c.session.Load(); s != nil {
 		(*s).Describe(d)

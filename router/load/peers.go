@@ -50,6 +50,7 @@ func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	if len(users) == 0 {
 		return direct
 	}
+	MarkRouter(ctx)
 	return direct.OnBehalfOf(users[0], tlsconfig.PeerFrom(ctx).Node)
 }
 

@@ -1,0 +1,57 @@
+package request
+
+// Access is what a call does for a client, as charts of traffic count it.
+type Access uint8
+
+const (
+	// ClientRead and ClientWrite answer a client.
+	ClientRead Access = iota + 1
+	ClientWrite
+	// Internal calls are steps or waits. Their number says nothing of what clients ask for.
+	Internal
+)
+
+// Call describes the requests of one Name to people.
+type Call struct {
+	// Shown is the name for users, who know commands and API calls but not their steps.
+	Shown  string
+	Access Access
+}
+
+// calls has a row for each Name. A test fails if one is missing.
+var calls = map[string]Call{
+	"get":         {"get", ClientRead},
+	opReadName:    {"collection_read", ClientRead},
+	"fetch_nodes": {"collection_read", ClientRead},
+	"scan_page":   {"scan", ClientRead},
+	"pin_page":    {"backup_scan", ClientRead},
+	"pin_get":     {"backup_get", ClientRead},
+
+	"put":             {"put", ClientWrite},
+	"delete":          {"delete", ClientWrite},
+	"increment":       {"increment", ClientWrite},
+	"increment_float": {"increment_float", ClientWrite},
+	"append":          {"append", ClientWrite},
+	"set_range":       {"set_range", ClientWrite},
+	"set_bit":         {"set_bit", ClientWrite},
+	"expire":          {"expire", ClientWrite},
+	"collection":      {"collection_write", ClientWrite},
+	"batch_write":     {"batch_write", ClientWrite},
+	"delete_page":     {"delete_range", ClientWrite},
+	"txn":             {"txn", ClientWrite}, // routers count those that only read once more, by themselves
+
+	"feed_page":   {"watch", Internal},
+	"wait":        {"blocking_read", Internal},
+	"cut_step":    {"backup_cut", Internal},
+	"open_txns":   {"list_transactions", Internal},
+	"fetch":       {"txn", Internal},
+	"large_txn":   {"txn", Internal},
+	"txn_prepare": {"txn", Internal},
+	"txn_decide":  {"txn", Internal},
+	"txn_finish":  {"txn", Internal},
+	"txn_abort":   {"txn", Internal},
+	"txn_forget":  {"txn", Internal},
+}
+
+// CallOf describes a Name. It returns the zero Call for any other string.
+func CallOf(name string) Call { return calls[name] }
