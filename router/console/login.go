@@ -1,10 +1,13 @@
 package console
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // sessionView tells the page what to offer. Each call is checked again.
@@ -16,7 +19,19 @@ type sessionView struct {
 	MayView    bool   `json:"may_view"`
 	// NoActions is why the caller may not change the cluster; empty if it may.
 	NoActions string `json:"no_actions"`
+	// Readable lists keys that the caller may read, unless it MayReadAll.
+	MayReadAll bool       `json:"may_read_all"`
+	Readable   []readable `json:"readable,omitempty"`
 }
+
+// readable is a prefix, or with Exact one key.
+type readable struct {
+	Prefix []byte `json:"prefix"`
+	Exact  bool   `json:"exact"`
+}
+
+// maxReadable bounds what the page offers.
+const maxReadable = 100
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	view := sessionView{HasUsers: c.config.Guard.Enabled()}
@@ -29,6 +44,7 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	}
 	view.User = call.standing.User
 	view.MayView = call.standing.Monitors
+	view.Readable, view.MayReadAll = readableOf(call.caller)
 	switch {
 	case !c.config.Actions:
 		view.NoActions = actionsOff
@@ -36,6 +52,16 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 		view.NoActions = "changes to the cluster need the role " + access.RoleAdmin
 	}
 	return call.reply(view)
+}
+
+func readableOf(caller *guard.Caller) (some []readable, all bool) {
+	grants, all := caller.ReadGrants()
+	for _, g := range grants {
+		some = append(some, readable{g.Prefix, g.Exact})
+	}
+	slices.SortFunc(some, func(a, b readable) int { return bytes.Compare(a.Prefix, b.Prefix) })
+	some = slices.CompactFunc(some, func(a, b readable) bool { return a.Exact == b.Exact && bytes.Equal(a.Prefix, b.Prefix) })
+	return some[:min(len(some), maxReadable)], all
 }
 
 // lacksLogin reports whether a caller has no credentials, and is not admitted without them.

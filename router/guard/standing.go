@@ -3,6 +3,7 @@ package guard
 import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Standing is who a caller is to the cluster as a whole. It is zero if the caller may do nothing.
@@ -43,4 +44,21 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 // AuditAction is Audit that also records the actions in an open cluster.
 func (c *Caller) AuditAction(action, target string, err error) {
 	c.record(c.current(), actionEvent(action, target, err))
+}
+
+// ReadGrants returns the grants with which the caller may read keys, unless it may read all. It records nothing.
+func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
+	v := c.current()
+	if v.err != nil {
+		return nil, false
+	}
+	if v.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
+		return nil, true
+	}
+	for _, g := range v.user.Grants() {
+		if !g.Channel && access.RightsOf(g)&access.Read != 0 {
+			grants = append(grants, g)
+		}
+	}
+	return grants, false
 }

@@ -120,7 +120,7 @@ interface ContentProps {
 }
 
 function Content({ page, route, session, polled: { data, error } }: ContentProps) {
-  if (page === "keys") return <KeysPage route={route} />;
+  if (page === "keys") return <KeysPage route={route} session={session} />;
   if (page === "load") return <LoadPage session={session} />;
   if (!data) return error ? null : <Empty>Asking the placement driver…</Empty>;
   if (page === "overview") return <OverviewPage snapshot={data} connected={!error} />;

@@ -5,15 +5,16 @@ import { Changes } from "./keys_changes";
 import { Editor } from "./keys_editor";
 import { KeyList, useList } from "./keys_list";
 import { Empty } from "./parts";
+import type { Session } from "./types";
 
-export function KeysPage({ route }: { route: string[] }) {
+export function KeysPage({ route, session }: { route: string[]; session: Session }) {
   const prefix = fromUrl(route.join("/"));
   const [typed, setTyped] = useState(show(prefix));
   /** The key in the editor; "" for a new one. */
   const [opened, setOpened] = useState<Bytes | null>(null);
   const [watching, setWatching] = useState(false);
   const [changed, setChanged] = useState(new Set<Bytes>());
-  const list = useList(prefix);
+  const list = useList(prefix, prefix !== "" || session.may_read_all);
 
   useEffect(() => setTyped(show(prefix)), [prefix]);
   const search = (event: Event) => {
@@ -48,7 +49,7 @@ export function KeysPage({ route }: { route: string[] }) {
         </button>
       </form>
       <div class="browser">
-        <KeyList list={list} prefix={prefix} opened={opened} onOpen={setOpened} />
+        <KeyList list={list} prefix={prefix} session={session} opened={opened} onOpen={setOpened} />
         <div class="stack">
           {opened !== null && (
             <Editor

@@ -16,11 +16,12 @@ export interface Stored extends Entry {
 }
 
 interface Failed {
-  error?: { message: string; wrong_type?: boolean };
+  error?: { message: string };
 }
 
 interface Answer extends Failed {
   found?: boolean;
+  type?: string;
   applied?: boolean;
   value?: string;
   value_base64?: string;
@@ -55,29 +56,20 @@ export async function scan(prefix: Bytes, token = "", limit = pageSize): Promise
   };
 }
 
-class WrongType extends ApiError {}
-
 async function run(op: string, key: Bytes, fields: object = {}): Promise<Answer> {
   const { answers } = await post<{ answers: [Answer] }>("v1/batch", {
+    with_types: true,
     operations: [{ op, key_base64: btoa(key), ...fields }],
   });
   const { error } = answers[0];
-  if (error) throw new (error.wrong_type ? WrongType : ApiError)(400, error.message);
+  if (error) throw new ApiError(400, error.message);
   return answers[0];
 }
 
 /** Returns null if the key does not exist. */
 export async function read(key: Bytes): Promise<Stored | null> {
-  try {
-    const { found, value, value_base64, version = "", expires } = await run("get", key);
-    return found ? { key, value: bytesOfField(value, value_base64), version, expires } : null;
-  } catch (thrown) {
-    if (!(thrown instanceof WrongType)) throw thrown;
-  }
-  const [entry] = (await scan(key, "", 1)).entries; // a key sorts before all others that it is a prefix of
-  if (entry?.key !== key) return null;
-  if (!entry.type) throw new ApiError(409, "the key has just been replaced: open it again");
-  return { ...entry, value: "" };
+  const { found, type, value, value_base64, version = "", expires } = await run("get", key);
+  return found ? { key, type, value: type ? "" : bytesOfField(value, value_base64), version, expires } : null;
 }
 
 /** Keeps the expiry, removes it, or sets a time to live such as "90s". */

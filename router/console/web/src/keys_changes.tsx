@@ -71,7 +71,7 @@ export function Changes({ prefix, list: { rescan, update }, onChanged }: Props) 
       {trouble && <Notice tone="warn" text={trouble} />}
       {rows.length === 0 && !trouble && <Empty>{ready ? "Waiting for changes." : "Starting the watch…"}</Empty>}
       {rows.length > 0 && (
-        <Table label="Changes" columns={["Seen", "Change", "Key", "Value"]}>
+        <Table wraps label="Changes" columns={["Seen", "Change", "Key", "Value"]}>
           {rows.map(({ number, seenMs, kind, key, preview, type, command }) => (
             <tr key={number}>
               <td class="muted">{clock(seenMs)}</td>

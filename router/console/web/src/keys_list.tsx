@@ -1,11 +1,12 @@
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { errorOf } from "./api";
-import { type Bytes, show } from "./bytes";
+import { type Bytes, show, toUrl } from "./bytes";
 import { plural } from "./format";
 import { useTask } from "./hooks";
 import { type Entry, type Page, scan } from "./keys_api";
 import { expiryText } from "./keys_editor";
 import { Card, Empty, Notice } from "./parts";
+import type { Session } from "./types";
 
 /** Bounds the list. A longer prefix finds the keys beyond it. */
 const maxEntries = 1000;
@@ -24,18 +25,20 @@ export interface List {
   update(changes: Map<Bytes, Entry | null>): void;
 }
 
-export function useList(prefix: Bytes): List {
+/** Without mayScan it asks nothing, because a refusal would be a line in the audit log. */
+export function useList(prefix: Bytes, mayScan: boolean): List {
   const [found, setFound] = useState<{ prefix?: Bytes; page?: Listed; error?: string }>({});
   const scans = useRef(0); // only the latest counts
 
   const rescan = useCallback(async () => {
     const mine = ++scans.current;
+    if (!mayScan) return setFound({});
     const result = await scan(prefix).then(
       (page) => ({ page }),
       (thrown) => ({ error: errorOf(thrown).message }),
     );
     if (mine === scans.current) setFound({ prefix, ...result });
-  }, [prefix]);
+  }, [prefix, mayScan]);
   useEffect(() => void rescan(), [rescan]);
 
   const edit = useCallback(
@@ -71,11 +74,12 @@ function bounded(page: Listed): Listed {
 interface Props {
   list: List;
   prefix: Bytes;
+  session: Session;
   opened: Bytes | null;
   onOpen(key: Bytes): void;
 }
 
-export function KeyList({ list: { page, error, more }, prefix, opened, onOpen }: Props) {
+export function KeyList({ list: { page, error, more }, prefix, session, opened, onOpen }: Props) {
   const task = useTask();
   return (
     <Card
@@ -88,6 +92,7 @@ export function KeyList({ list: { page, error, more }, prefix, opened, onOpen }:
           Open exactly this key
         </button>
       )}
+      {!session.may_read_all && (error || prefix === "") && <Readable session={session} onOpen={onOpen} />}
       {page?.entries.length === 0 && <Empty>{prefix ? "No key has this prefix." : "The cluster has no keys."}</Empty>}
       <ul class="entries">
         {page?.entries.map(({ key, expires, type }) => (
@@ -108,5 +113,29 @@ export function KeyList({ list: { page, error, more }, prefix, opened, onOpen }:
         </button>
       )}
     </Card>
+  );
+}
+
+/** Offers the prefixes and keys of a user who may not read all keys. */
+function Readable({ session: { readable = [] }, onOpen }: Pick<Props, "session" | "onOpen">) {
+  if (readable.length === 0) return <Empty>You may not read any key. An administrator can grant that.</Empty>;
+  const choose = (bytes: Bytes, exact: boolean) => {
+    if (exact) onOpen(bytes);
+    else location.hash = `#/keys/${toUrl(bytes)}`;
+  };
+  return (
+    <>
+      <p class="muted">You may read these:</p>
+      <ul class="entries">
+        {readable.map(({ prefix, exact }) => (
+          <li key={`${prefix} ${exact}`}>
+            <button type="button" onClick={() => choose(atob(prefix), exact)}>
+              <span class="bytes">{show(atob(prefix))}</span>
+              <small>{exact ? "key" : "prefix"}</small>
+            </button>
+          </li>
+        ))}
+      </ul>
+    </>
   );
 }

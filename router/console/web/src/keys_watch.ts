@@ -29,6 +29,7 @@ interface Data {
   expires?: string;
   type?: string;
   event?: string;
+  catching_up?: boolean;
   error?: { reason: string; message: string };
 }
 
@@ -46,14 +47,15 @@ export async function watch(prefix: Bytes, watcher: Watcher, signal: AbortSignal
     document.addEventListener("visibilitychange", hide);
     try {
       if (!document.hidden) {
-        const path = `v1/watch?prefix=${toUrl(prefix)}&resume_token=${token}`;
-        const response = await send(path, { signal: AbortSignal.any([signal, hidden.signal]) });
-        const gap = begun && token === "";
+        const path = `v1/watch?prefix=${toUrl(prefix)}`;
+        const headers = { Accept: "text/event-stream", "Last-Event-ID": token };
+        const response = await send(path, { signal: AbortSignal.any([signal, hidden.signal]) }, headers);
+        const gap = begun && token === "" ? "the watch has started over, so some changes are not listed" : "";
         for await (const { id, event, data } of eventsOf(response)) {
           token = id ?? token;
           const fields: Data = JSON.parse(data ?? "{}");
+          if (id && !fields.catching_up) watcher.trouble(gap);
           if (event === "ready") {
-            watcher.trouble(gap ? "the watch has started over, so some changes are not listed" : "");
             begun = true;
             await watcher.ready();
           } else if (event === "put" || event === "delete" || event === "expire") {

@@ -75,7 +75,7 @@ function HotKeys({ load: { keys } }: { load: Load }) {
       {keys.length === 0 ? (
         <Empty>No requests were sampled.</Empty>
       ) : (
-        <Table label="Hot keys" columns={["Key", ">Reads/s", ">Writes/s", "Load", ">Shard", "Users"]}>
+        <Table wraps label="Hot keys" columns={["Key", ">Reads/s", ">Writes/s", "Load", ">Shard", "Users"]}>
           {keys.map(({ key, shard, users, traffic }) => (
             <tr key={`${key?.prefix} ${key?.checksum}`}>
               <td class="cut">
@@ -99,7 +99,7 @@ function HotShards({ load: { shards } }: { load: Load }) {
       {shards.length === 0 ? (
         <Empty>No requests were sampled.</Empty>
       ) : (
-        <Table label="Hot shards" columns={["Shard", "Leader", ">Reads/s", ">Writes/s", "Load"]}>
+        <Table wraps label="Hot shards" columns={["Shard", "Leader", ">Reads/s", ">Writes/s", "Load"]}>
           {shards.map(({ shard, leader_store, traffic }) => (
             <tr key={shard}>
               <td>
@@ -119,7 +119,7 @@ function Users({ load }: { load: Load }) {
   const rows: Usage[] = load.cluster ? [load.cluster, ...load.users] : load.users;
   return (
     <Card title="Users and quotas">
-      <Table label="Users and quotas" columns={["User", "Requests/s", "Bytes/s", "Keys"]}>
+      <Table wraps label="Users and quotas" columns={["User", "Requests/s", "Bytes/s", "Keys"]}>
         {rows.map((usage) => (
           <tr key={usage.user}>
             <td>
@@ -165,13 +165,14 @@ function SlowRequests({ load: { slow_requests } }: { load: Load }) {
         <Empty>No router has recorded a slow request.</Empty>
       ) : (
         <Table
+          wraps
           label="Slow requests"
           columns={["Time", "Call", "Key", "User", ">Shard", "Outcome", ">Took", ">Router", ">Wire", ">Store"]}
         >
           {slow_requests.map((slow) => (
             <tr key={`${slow.router} ${slow.at_ms} ${slow.took_us} ${slow.key?.checksum}`}>
               <td>{clock(Number(slow.at_ms))}</td>
-              <td>{slow.call}</td>
+              <td>{slow.call.replaceAll("_", " ")}</td>
               <td class="cut">
                 <KeyLink of={slow.key} />
               </td>

@@ -15,7 +15,7 @@ export function Connections({ session }: { session: Session }) {
   return (
     <Card title="Connections" aside={data && `${count(data.clients.length)} of ${count(data.total)}, by bytes`}>
       {error && <Notice tone="bad" text={error.message} />}
-      <Table label="Connections" columns={session.no_actions ? columns : [...columns, ">Action"]}>
+      <Table wraps label="Connections" columns={session.no_actions ? columns : [...columns, ">Action"]}>
         {data?.clients.map((client) => (
           <tr key={`${client.router} ${client.protocol} ${client.addr}`}>
             <td class="cut">

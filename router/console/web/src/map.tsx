@@ -179,7 +179,7 @@ function Shards({ state, measure }: { state: State; measure: Measure }) {
   return (
     <Card title="Shards" aside={part + orders[measure]}>
       {shards.length === 0 && <Empty>Shards are made once enough stores have registered.</Empty>}
-      <Table label="Shards" columns={["Shard", "State", "Leader", ">Keys", ">Size", ">Requests/s"]}>
+      <Table wraps label="Shards" columns={["Shard", "State", "Leader", ">Keys", ">Size", ">Requests/s"]}>
         {shards.map((shard) => (
           <tr key={shard.id}>
             <td>

@@ -179,7 +179,7 @@ function Stores({ state }: { state: State }) {
   const all = <a href="#/map">{stores.length > shownStores ? `All ${stores.length} on the map` : "Open the map"}</a>;
   return (
     <Card title="Stores" aside={all}>
-      <Table label="Stores" columns={["Store", "State", ">Leads", ">Data", ">Requests/s", "Disk used"]}>
+      <Table wraps label="Stores" columns={["Store", "State", ">Leads", ">Data", ">Requests/s", "Disk used"]}>
         {stores.slice(0, shownStores).map((store) => (
           <tr key={store.id}>
             <td>

@@ -73,11 +73,24 @@ export function Facts({ facts }: { facts: [string, ComponentChildren][] }) {
   );
 }
 
-/** A table that scrolls sideways on a phone. A column whose name starts with ">" is aligned right. */
-export function Table({ label, columns, children }: Parent & { label: string; columns: string[] }) {
+interface TableProps extends Parent {
+  label: string;
+  /** A column whose name starts with ">" is aligned right. */
+  columns: string[];
+  /** It is too wide for a phone, where its rows wrap and each cell names its column. */
+  wraps?: boolean;
+}
+
+export function Table({ label, columns, wraps, children }: TableProps) {
+  const body = useRef<HTMLTableSectionElement>(null);
+  useLayoutEffect(() => {
+    for (const cell of (wraps && body.current?.querySelectorAll("td")) || []) {
+      cell.dataset.column = columns[cell.cellIndex]?.replace(/^>/, "");
+    }
+  });
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
-    <div class="table" tabIndex={0}>
+    <div class={wraps ? "table wraps" : "table"} tabIndex={0}>
       <table aria-label={label}>
         <thead>
           <tr>
@@ -88,7 +101,7 @@ export function Table({ label, columns, children }: Parent & { label: string; co
             ))}
           </tr>
         </thead>
-        <tbody>{children}</tbody>
+        <tbody ref={body}>{children}</tbody>
       </table>
     </div>
   );

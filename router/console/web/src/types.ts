@@ -7,6 +7,9 @@ export interface Session {
   may_view: boolean;
   /** Why the user may not change the cluster; empty if they may. */
   no_actions: string;
+  may_read_all: boolean;
+  /** Otherwise, what the user may read. A prefix is in base64; if exact, it is one key. */
+  readable?: { prefix: string; exact: boolean }[];
 }
 
 export interface Snapshot {

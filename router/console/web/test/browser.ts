@@ -48,13 +48,17 @@ export async function inspect(page: Page, name: string) {
   ] as const) {
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
-    const { violations, excess } = await page.evaluate(async () => {
+    const { violations, excess, cutOff } = await page.evaluate(async () => {
       await new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));
       const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({
         resultTypes: ["violations"],
         preload: false,
       });
-      return { violations, excess: document.documentElement.scrollWidth - innerWidth };
+      const tables = [...document.querySelectorAll(".table")].filter(
+        (frame) => frame.clientWidth === 0 || frame.scrollWidth > frame.clientWidth,
+      );
+      const cutOff = tables.map((frame) => frame.firstElementChild?.ariaLabel);
+      return { violations, cutOff, excess: document.documentElement.scrollWidth - innerWidth };
     });
     const directory = process.env.CONSOLE_SCREENSHOTS;
     if (directory) await page.screenshot({ path: join(directory, `${name}-${width}.png`), fullPage: true });
@@ -64,6 +68,7 @@ export async function inspect(page: Page, name: string) {
       [],
     );
     assert.ok(excess <= 0, `${name} is ${excess} pixels wider than ${width}`);
+    if (width === 390) assert.deepEqual(cutOff, [], `${name} has tables that a phone does not show whole`);
   }
 }
 

@@ -1,6 +1,6 @@
 // The console against a real cluster. The tests share it: the last ones pause its balancing, add users and turn the console off.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it, type TestContext } from "node:test";
@@ -170,6 +170,15 @@ describe("the console", () => {
     await page.getByText("does not show or change elements").waitFor();
     assert.equal(await button(page, "Save").count(), 0);
     await inspect(page, "collection");
+    const { traffic } = await page.evaluate(async () => {
+      const seen = Date.now();
+      for (;;) {
+        const snapshot = await (await fetch("api/cluster", { headers: { "X-Miruvor-Console": "1" } })).json();
+        if (snapshot.traffic.at(-1).at_ms > seen) return snapshot;
+        await new Promise((resolve) => setTimeout(resolve, 200));
+      }
+    });
+    assert.doesNotMatch(JSON.stringify(traffic), /invalid_argument/);
     await button(page, "Delete").click();
     await button(page, "Confirm").click();
     await button(page, "typed/h hash").waitFor({ state: "detached" });
@@ -333,7 +342,9 @@ describe("the console", () => {
 
     await page.getByRole("heading", { name: "Store 4" }).getByRole("link").click();
     await button(page, "Drain").click();
-    assert.match(await confirm(page), /Store 4 is draining/);
+    const drain = await confirm(page);
+    assert.match(drain, /Store 4 will be drained/);
+    assert.doesNotMatch(drain, /miructl/);
     await page.getByRole("heading", { name: "Store 3" }).getByRole("link").click();
     await button(page, "Drain").click();
     assert.match(await page.getByRole("dialog").getByRole("alert").innerText(), /3 replicas/);
@@ -395,6 +406,25 @@ describe("the console", () => {
       urls.filter((url) => url.includes("password")),
       [],
     );
+  });
+
+  it("offers a user the keys that it may read, and asks for no others", async (t) => {
+    const file = join(cluster.dir, "password");
+    const asAdmin = ["--user", "admin", "--password-file", file];
+    await cluster.ctl("role", "add", "shop", ...asAdmin);
+    await cluster.ctl("role", "grant", "shop", "read", "live/", ...asAdmin);
+    await cluster.ctl("user", "add", "shop", "--role", "shop", "--new-password-file", file, ...asAdmin);
+    const page = await open(t);
+    const refused: string[] = [];
+    page.on("response", (response) => response.status() === 403 && refused.push(response.url()));
+    await page.getByLabel("User").fill("shop");
+    await page.getByLabel("Password or token").fill(readFileSync(file, "utf8"));
+    await page.keyboard.press("Enter");
+    await button(page, "live/ prefix").waitFor();
+    await inspect(page, "readable");
+    await button(page, "live/ prefix").click();
+    await button(page, "live/a").waitFor();
+    assert.deepEqual(refused, []);
   });
 
   it("is gone with --no-console", async () => {

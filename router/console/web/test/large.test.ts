@@ -122,7 +122,14 @@ function snapshotAt(tick: number): Snapshot {
 }
 
 it("redraws 50 stores and 2,000 shards within 100 ms", async (t) => {
-  const session: Session = { has_users: false, needs_login: false, user: "", may_view: true, no_actions: "" };
+  const session: Session = {
+    has_users: false,
+    needs_login: false,
+    user: "",
+    may_view: true,
+    may_read_all: true,
+    no_actions: "",
+  };
   const types: Record<string, string> = {
     html: "text/html",
     js: "text/javascript",
