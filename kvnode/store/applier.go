@@ -65,6 +65,7 @@ func newApplier(s *Store, w *worker) *applier {
 }
 
 func (a *applier) run(ctx context.Context) {
+	a.pauses.inRealTime = true
 	for a.jobs.signal.wait(ctx) {
 		a.runOnce()
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 )
@@ -30,6 +31,8 @@ type pauses struct {
 	counts map[ident.ShardID]int
 	// postponed says that jobs of this turn have returned to the mailbox.
 	postponed bool
+	// inRealTime is false under a StepDriver.
+	inRealTime bool
 }
 
 const (
@@ -46,7 +49,7 @@ var errFaultInPause = errors.New("the store has failed during a pause")
 func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
-	runtime.Gosched() // with one core, the worker has yet to deliver what may pass
+	a.pauses.shareCore()
 	if a.pauses.depth == maxPaused {
 		return nil
 	}
@@ -61,6 +64,15 @@ func (a *applier) Pause() error {
 		return errFaultInPause
 	}
 	return nil
+}
+
+// shareCore lets the other goroutines of a store with one core deliver what may pass. Yielding is not
+// enough: while a goroutine is runnable, Go polls the network only every 10 ms, and each goroutine on the
+// path of a write that yields in turn would wait for the next pause.
+func (p *pauses) shareCore() {
+	if p.inRealTime && runtime.GOMAXPROCS(0) == 1 {
+		time.Sleep(time.Millisecond) // the shortest that an idle process can
+	}
 }
 
 // isolate leaves in p only those runs of the batch that belong to the replica which is applying. It
