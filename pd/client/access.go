@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -56,20 +57,36 @@ func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) e
 // ChangeAccess is EditAccess with the routers that have not confirmed the change.
 func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
-		policy, err := c.GetAccess(ctx)
+		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 		if err != nil {
 			return nil, err
 		}
+		policy := read.GetPolicy()
 		if err := edit(policy); err != nil {
 			return nil, err
 		}
-		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64()}
+		limitsStorage := hasStorageQuota(policy)
+		if limitsStorage && !read.KnowsStorageQuotas {
+			return nil, refusal{status.Error(codes.Unimplemented, noStorageQuotas)}
+		}
+		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true}
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
-		if !resp.GetConflict() {
+		switch {
+		case resp.GetConflict():
+		case err == nil && limitsStorage && !resp.KnowsStorageQuotas:
+			return nil, errors.New("the quota of storage was left out, because another driver has taken over: " + noStorageQuotas)
+		default:
 			return resp, err
 		}
 	}
 	return nil, errors.New("other administrators keep changing users and roles: try again")
+}
+
+const noStorageQuotas = "the placement driver runs a release without quotas of storage: upgrade all drivers and routers"
+
+func hasStorageQuota(p *pdpb.AccessPolicy) bool {
+	limits := func(u *pdpb.User) bool { return u.GetQuota().GetStorageBytes() > 0 }
+	return p.GetQuota().GetStorageBytes() > 0 || slices.ContainsFunc(p.GetUsers(), limits)
 }
 
 // WhoAmI describes the caller.
