@@ -8,7 +8,7 @@ import (
 
 // CountKeys counts all keys up to a limit, as for a quota.
 func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err error) {
-	err = r.server.countKeys(guard.Trusted(ctx), guard.Span{}, false, func([]byte, uint64) bool {
+	err = r.server.countData(guard.Trusted(ctx), guard.Span{}, false, func([]byte, uint64) bool {
 		n++
 		return n < limit
 	})

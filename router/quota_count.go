@@ -3,29 +3,73 @@ package router
 import (
 	"context"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// countKeys implements guard.Counter. It takes none of the clients' scan slots.
-func (s *server) countKeys(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
-	return s.mergeShards(ctx, &kvpb.ScanRequest{Start: of.Start, End: of.End, KeysOnly: true}, func(m *merge) error {
+// maxMeasured keys of one count are measured at once.
+const maxMeasured = 8
+
+// countData implements guard.Counter. It takes none of the clients' scan slots.
+//
+// A page has the sizes of strings and of small collections. The other keys are measured singly (C27).
+func (s *server) countData(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
+	fetch := func(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+		r.WithSizes = sized
+		s.fetchPage(ctx, from, r, respond)
+	}
+	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, KeysOnly: true}
+	return s.mergeFrom(ctx, leadersOf(s.cache, fetch), r, func(m *merge) error {
 		for {
-			record, err := m.pop()
-			if record == nil || err != nil {
+			records, err := popUpToUnsized(m, sized)
+			if err == nil && sized {
+				err = s.completeSizes(ctx, records)
+			}
+			if err != nil || len(records) == 0 {
 				return err
 			}
-			var bytes uint64
-			if sized {
-				bytes, err = s.measure(ctx, record)
-			}
-			if err != nil || !visit(record.Key, uint64(len(record.Key))+bytes) {
-				return err
+			for _, record := range records {
+				if !visit(record.Key, record.Size) {
+					return nil
+				}
 			}
 		}
 	})
+}
+
+// popUpToUnsized returns the next records, of which at most maxMeasured lack a size that is needed.
+func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
+	for unsized := 0; unsized < maxMeasured && len(records) < scanMessageRecords; {
+		record, err := m.pop()
+		if record == nil || err != nil {
+			return records, err
+		}
+		records = append(records, record)
+		if sized && record.Size == 0 {
+			unsized++
+		}
+	}
+	return records, nil
+}
+
+func (s *server) completeSizes(ctx context.Context, records []*kvpb.Record) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, record := range records {
+		if record.Size > 0 {
+			continue
+		}
+		group.Go(func() error {
+			bytes, err := s.measure(ctx, record)
+			record.Size = uint64(len(record.Key)) + bytes
+			return err
+		})
+	}
+	return group.Wait()
 }
 
 // measure returns the bytes of a value or of all elements. A store of an older release has no sizes in

@@ -114,7 +114,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.guard.CountKeys(ctx, r.server.countKeys, r.config.Log)
+		r.guard.CountData(ctx, r.server.countData, r.config.Log)
 		return nil
 	})
 	g.Go(func() error {
@@ -211,6 +211,7 @@ func (r *Router) attach(ctx context.Context) error {
 		GrpcAddr: cmp.Or(r.config.Advertise, r.Addr()), MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
 	}
+	self.KnowsStorageQuotas = true
 	self.PeerAddr = r.peerAddr(ctx)
 	r.load.SetAddr(self.PeerAddr)
 	if r.mesh != nil {

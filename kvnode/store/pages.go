@@ -17,6 +17,9 @@ const (
 	maxPageRows    = 128 << 10
 )
 
+// sizedPerPageByte bounds the values that a page of sizes reads without returning them.
+const sizedPerPageByte = 16
+
 // errUndecided says that the shard's time has yet to pass a record's expiry.
 var errUndecided = errors.New("a record may have expired")
 
@@ -122,6 +125,10 @@ func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
 	if !ask.KeysOnly && (record.Type == collection.String || ask.WithHeads) {
 		found.Value = append([]byte(nil), record.Value...)
+	}
+	if ask.WithSizes && (record.Type == collection.String || collection.IsWhole(record.Value)) {
+		found.Size = uint64(len(found.Key) + len(record.Value))
+		b.room -= len(record.Value) / sizedPerPageByte
 	}
 	b.room -= len(found.Key) + len(found.Value) + 16
 	page.Records = append(page.Records, found)

@@ -185,11 +185,18 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 		d.admission.force(f.memory)
 		return nil
 	}
+	if f.write {
+		var denied *kvpb.ErrorDetail
+		if f.reservation, denied = f.caller.ReserveFor(f.name, f.req); denied != nil {
+			return denied
+		}
+	}
 	return d.admission.acquire(f.memory, f.isLargeWrite())
 }
 
 // release frees the admission slots of a flight that has ended.
 func (d *Dispatcher) release(f *flight) {
+	f.reservation.Settle()
 	if f.admitted {
 		d.admission.release(f.memory)
 	}
@@ -200,6 +207,7 @@ func (d *Dispatcher) release(f *flight) {
 
 // record releases the admission slot of a finished flight and updates the metrics.
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
+	f.reservation.AddDeliveries(f.req, r)
 	d.release(f)
 	if f.step != nil {
 		return // its transaction is recorded as a whole

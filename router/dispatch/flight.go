@@ -54,19 +54,20 @@ type flight struct {
 	step *transact.Step
 
 	// Set by launch.
-	name     string // of the request's kind
-	caller   *guard.Caller
-	bytes    int64 // of the request
-	memory   int   // what admission charges
-	began    time.Time
-	write    bool
-	stale    bool // any replica may answer
-	admitted bool
-	atStore  bool  // route never changes; see StartAtStore
-	feed     bool  // a page of changes; see StartFeedPage
-	parked   bool  // it waits for a key; see StartWait
-	failFast bool  // see StartFailFast
-	keys     int32 // as load.CountKeys counts them
+	name        string // of the request's kind
+	caller      *guard.Caller
+	bytes       int64 // of the request
+	memory      int   // what admission charges
+	began       time.Time
+	write       bool
+	stale       bool               // any replica may answer
+	reservation *guard.Reservation // for the quotas of storage
+	admitted    bool
+	atStore     bool  // route never changes; see StartAtStore
+	feed        bool  // a page of changes; see StartFeedPage
+	parked      bool  // it waits for a key; see StartWait
+	failFast    bool  // see StartFailFast
+	keys        int32 // as load.CountKeys counts them
 
 	attempts       int
 	backoffs       int

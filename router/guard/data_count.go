@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 const (
@@ -30,8 +32,8 @@ type counting struct {
 	slots chan struct{} // semaphore of maxCounts
 }
 
-// CountKeys keeps the quotas of keys and storage up to date until ctx ends.
-func (g *Guard) CountKeys(ctx context.Context, count Counter, log *slog.Logger) {
+// CountData keeps the quotas of keys and storage up to date until ctx ends.
+func (g *Guard) CountData(ctx context.Context, count Counter, log *slog.Logger) {
 	c := &counting{guard: g, count: count, log: log, slots: make(chan struct{}, maxCounts)}
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -65,7 +67,8 @@ func (g *Guard) CountKeys(ctx context.Context, count Counter, log *slog.Logger) 
 func (c *counting) repeat(ctx context.Context, a *account) {
 	for ctx.Err() == nil {
 		took, err := c.countOnce(ctx, a.data)
-		if err != nil && ctx.Err() == nil {
+		starting := kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_NOT_READY // the policy comes before the routes
+		if err != nil && ctx.Err() == nil && !starting {
 			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", err)
 			c.guard.failedCounts.Inc()
 			took = min(took, maxFailedCount)

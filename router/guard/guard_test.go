@@ -245,7 +245,7 @@ func TestAKeyQuotaFollowsTheCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, c := enforcing(policy("secret", &pdpb.Quota{Keys: 10}))
 		var perSpan atomic.Int64 // ann may write two spans
-		go g.CountKeys(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+		go g.CountData(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
 			n := perSpan.Load()
 			if n < 0 {
 				return errors.New("no quorum")

@@ -26,7 +26,7 @@ func newQuotaScene(t *testing.T) *quotaScene {
 	var counting sync.WaitGroup
 	t.Cleanup(counting.Wait)
 	counting.Go(func() {
-		g.CountKeys(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+		g.CountData(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
 			for n := 0; n < 10 && visit(nil, 10); n++ {
 			}
 			return nil

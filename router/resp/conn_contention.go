@@ -154,6 +154,11 @@ func (t *contender) runAsJob() {
 		t.queuedAt = time.Now()
 		c.server.stats.contended.Add(1)
 	}
+	reservation, d := c.caller.ReserveFor("commit", t.request)
+	if d != nil {
+		t.respond(transact.Result{Response: kvpb.ErrorResponse(d)})
+		return
+	}
 	keys, read := t.keys()
 	runs := 0
 	var response *kvpb.Response
@@ -172,6 +177,8 @@ func (t *contender) runAsJob() {
 			return err
 		},
 		Done: func(err error) {
+			reservation.AddDeliveries(t.request, response)
+			reservation.Settle()
 			if err != nil {
 				t.fail(err)
 				return

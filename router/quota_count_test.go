@@ -1,0 +1,110 @@
+package router_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router"
+)
+
+const storageQuota = 1 << 20
+
+// openWithStorageQuota returns two routers with the user eve, who may store storageQuota under "eve".
+func openWithStorageQuota(t *testing.T) *twoRouters {
+	token, secret := access.NewToken("test")
+	two := openTwo(t, router.Config{}, &pdpb.User{
+		Name: "eve", Tokens: []*pdpb.Secret{secret}, Quota: &pdpb.Quota{StorageBytes: storageQuota},
+		Grants: []*pdpb.Grant{{Prefix: []byte("eve"), Read: true, Write: true}},
+	})
+	two.tokens["eve"] = token
+	return two
+}
+
+// fill repeats a command, with a new number for each N, until the quota is reached. It counts those that succeed.
+func fill(t *testing.T, c *redistest.Conn, client int, command []string) (written int) {
+	waittest.Until(t, "the quota is reached", func() bool {
+		for ; written < 100; written++ {
+			var args []string
+			for _, arg := range command {
+				args = append(args, strings.ReplaceAll(arg, ":N", fmt.Sprint(":", client, ":", written)))
+			}
+			if reply := c.Do(args...); reply[0] == '-' {
+				return !strings.HasPrefix(reply, "-TRYAGAIN user eve writes faster")
+			}
+		}
+		return true
+	})
+	return written
+}
+
+func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
+	const size = 32 << 10
+	value := strings.Repeat("x", size)
+	for name, command := range map[string][]string{
+		"strings":  {"set", "eve:N", value},
+		"elements": {"rpush", "eve", value},
+		"offsets":  {"setrange", "eve:N", fmt.Sprint(size), "x"},
+		"batches":  {"mset", "eve:Na", value[size/2:], "eve:Nb", value[size/2:]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			two := openWithStorageQuota(t)
+			var clients sync.WaitGroup
+			var written [8]int
+			for i := range written {
+				c := two.redis(two.a, "eve")
+				clients.Go(func() { written[i] = fill(t, c, i, command) })
+			}
+			clients.Wait()
+			total := 0
+			for _, n := range written {
+				total += n * size
+			}
+			if total < storageQuota-size || total > storageQuota+storageQuota/8+size {
+				t.Errorf("%d bytes were written under a quota of %d", total, storageQuota)
+			}
+		})
+	}
+}
+
+func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
+	two := openWithStorageQuota(t)
+	admin, eve := two.redis(two.a, "admin"), two.redis(two.b, "eve")
+	admin.Do("set", "other", strings.Repeat("x", storageQuota))
+	admin.Do("set", "eve:string", strings.Repeat("x", storageQuota/2))
+	admin.Do("rpush", "eve:list", "small", strings.Repeat("x", storageQuota/2))
+	for _, h := range []*fixture{two.a, two.b} {
+		waittest.Until(t, "gRPC refuses a put", func() bool {
+			_, err := h.kv.Put(two.as("eve"), &kvpb.PutRequest{Key: []byte("eve:new")})
+			return err != nil && reasonOf(t, err) == kvpb.Reason_REASON_QUOTA_EXCEEDED
+		})
+	}
+	if got := eve.Do("set", "eve:string", "x", "xx"); !strings.HasPrefix(got, "-OOM user eve has reached its quota of 1048576 stored bytes") {
+		t.Errorf("Redis: %q", got)
+	}
+	put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.a.router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
+	put.Header.Set("Authorization", "Bearer "+two.tokens["eve"])
+	put.Close = true
+	response, err := http.DefaultClient.Do(put)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	if response.StatusCode != http.StatusInsufficientStorage {
+		t.Errorf("HTTP: %s", response.Status)
+	}
+	if u := two.load("eve").Users[0]; u.QuotaStorageBytes != storageQuota || u.StorageBytes < storageQuota || u.StorageBytes > storageQuota+100 {
+		t.Errorf("the usage is %v", u)
+	}
+	waittest.Until(t, "the audit log has a refusal", func() bool { return strings.Contains(two.audited(), "stored bytes") })
+
+	eve.Do("rpop", "eve:list")
+	waittest.Until(t, "a write passes", func() bool { return eve.Do("set", "eve:new", "x") == "+OK\r\n" })
+}
