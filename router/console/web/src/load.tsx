@@ -119,7 +119,7 @@ function Users({ load }: { load: Load }) {
   const rows: Usage[] = load.cluster ? [load.cluster, ...load.users] : load.users;
   return (
     <Card title="Users and quotas">
-      <Table wraps label="Users and quotas" columns={["User", "Requests/s", "Bytes/s", "Keys"]}>
+      <Table wraps label="Users and quotas" columns={["User", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
         {rows.map((usage) => (
           <tr key={usage.user}>
             <td>
@@ -135,6 +135,11 @@ function Users({ load }: { load: Load }) {
               <td class="muted">no quota</td>
             ) : (
               <Quota used={Number(usage.keys)} quota={Number(usage.quota_keys)} format={count} />
+            )}
+            {usage.quota_storage_bytes === "0" ? (
+              <td class="muted">no quota</td>
+            ) : (
+              <Quota used={Number(usage.storage_bytes)} quota={Number(usage.quota_storage_bytes)} format={size} />
             )}
           </tr>
         ))}

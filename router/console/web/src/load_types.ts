@@ -24,6 +24,8 @@ export interface Usage {
   quota_bytes_per_second: string;
   quota_keys: string;
   keys: string;
+  quota_storage_bytes: string;
+  storage_bytes: string;
   throttled: boolean;
 }
 
