@@ -58,11 +58,11 @@ type lane struct {
 
 // takenBy returns how long the lane is taken from the start of a write with this duration.
 func (l lane) takenBy(write time.Duration) time.Duration {
-	factor := time.Duration(minFactor)
+	factor := minFactor
 	if l.user == "" {
-		factor = min(max(factor, write/factorStep), maxShardFactor)
+		factor = min(max(factor, int(write/factorStep)), maxShardFactor)
 	}
-	return min(factor*write, maxTaken)
+	return min(time.Duration(factor)*write, maxTaken)
 }
 
 // window bounds the writes of a subject that are in flight.
