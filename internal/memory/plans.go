@@ -69,8 +69,11 @@ func (s *Store) Divide(total Size) Plan {
 			{"value_cache", s.ValueCache},
 		},
 		Within: []Part{
-			{"log_entries", s.Log}, {"requests", s.Requests}, {"replies", s.Requests},
-			{"collections", s.Collections}, {"expiries", s.Collections / 2},
+			{"log_entries", s.Log},
+			{"requests", s.Requests},
+			{"replies", s.Requests},
+			{"collections", s.Collections},
+			{"expiries", s.Collections / 2},
 		},
 	}
 	pageCache := total / 16

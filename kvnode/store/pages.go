@@ -82,11 +82,11 @@ func stepOn(it engine.Iterator, reverse bool) bool {
 // pageBuilder fills a page with rows of the engine.
 type pageBuilder struct {
 	request *Request
-	ask   *kvpb.ScanPageRequest
-	page  *kvpb.ScanPageResponse
-	limit int
-	room  int // in bytes
-	rows  int
+	ask     *kvpb.ScanPageRequest
+	page    *kvpb.ScanPageResponse
+	limit   int
+	room    int // in bytes
+	rows    int
 }
 
 func (r *Request) newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {

@@ -117,7 +117,7 @@ func (r *Request) measureWrite() {
 		bytes += reply
 		work += opWork
 		if work >= command.MaxTxnReturned { // the remaining ops are not worth their time
-			bytes += command.MaxTxnReturned
+			bytes += 2 * command.MaxTxnReturned // the replies, and the nodes that they come from
 		}
 	}
 	r.releaseView()
