@@ -325,6 +325,18 @@ func TestAUserAtItsQuotaLeavesWatchesForOthers(t *testing.T) {
 	begin("ann").awaitToken()
 }
 
+func TestAUserWithoutAQuotaLeavesWatchesForOthers(t *testing.T) {
+	two := openTwo(t, router.Config{MaxWatches: 8})
+	begin := func(name string) *watching {
+		return two.a.beginWatch(two.as(name), t, &kvpb.WatchRequest{Prefix: []byte(name)})
+	}
+	for range 7 {
+		begin("ann").awaitToken()
+	}
+	begin("ann").wantEnd(kvpb.Reason_REASON_BUSY, "the share of user ann is 7 watches")
+	begin("bob").awaitToken()
+}
+
 func TestTheClientYieldsEachChangeOnceAcrossRouters(t *testing.T) {
 	h := open(t, 4, router.Config{})
 	other := &fixture{Cluster: h.Cluster}

@@ -25,7 +25,7 @@ func idleMember(s *shared, cursors []*cursor) *member {
 	w.cursors = cursors
 	m := &w.member
 	m.park()
-	s.hub.index.add(w, 1<<20)
+	s.hub.index.add(w)
 	return m
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router/dispatch"
@@ -40,6 +41,7 @@ type Config struct {
 type Hub struct {
 	config  Config
 	index   *index
+	slots   budget.Shared // one for each watch
 	values  *values
 	metrics metrics
 	// trusted is the context of the hub's own requests. running also ends when the hub stops.
@@ -72,6 +74,7 @@ const (
 // NewHub returns a hub and registers its metrics. Run must follow.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
+	h.slots.Max = int64(c.MaxWatches)
 	h.values = newValues(c.RingBytes / valuesShare)
 	h.running, h.stop = context.WithCancel(h.trusted)
 	h.metrics = newMetrics(c.Metrics, h)

@@ -25,11 +25,11 @@ func (x *index) listsOf(w *watch) map[string][]*watch {
 	return x.prefixes
 }
 
-// add lists a watch, unless the index has limit watches or is closed.
-func (x *index) add(w *watch, limit int) bool {
+// add lists a watch, unless the index is closed.
+func (x *index) add(w *watch) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.count >= limit || x.closed {
+	if x.closed {
 		return false
 	}
 	x.count++

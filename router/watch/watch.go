@@ -63,6 +63,7 @@ type watch struct {
 	// ignoreContext stops the end of ctx from failing the watch.
 	ignoreContext func() bool
 	releaseQuota  func()
+	owner         string // of its slot
 	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
 	stateBegins, incomplete bool
 	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
@@ -141,14 +142,23 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
 		return d
 	}
-	if w.hub.index.add(w, c.MaxWatches) {
-		return nil
+	w.owner = w.caller.Owner()
+	if !w.hub.slots.TryAcquire(w.owner, 1) {
+		w.releaseQuota()
+		return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
+			c.MaxWatches, w.hub.slots.Explain(w.owner, "watches"))
 	}
-	w.releaseQuota()
-	if w.hub.index.len() < c.MaxWatches {
+	if !w.hub.index.add(w) {
+		w.releaseSlot()
 		return shuttingDown()
 	}
-	return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router has %d watches, its maximum: close some, ask another router, or raise --max-watches", c.MaxWatches)
+	return nil
+}
+
+// releaseSlot returns what admit has taken.
+func (w *watch) releaseSlot() {
+	w.releaseQuota()
+	w.hub.slots.Release(w.owner, 1)
 }
 
 // close ends a watch that has failed with err, and returns the error for its client.
@@ -158,7 +168,7 @@ func (w *watch) close(err error) error {
 		err = w.ctx.Err()
 	}
 	w.hub.metrics.end(err)
-	w.releaseQuota()
+	w.releaseSlot()
 	w.hub.index.remove(w)
 	w.tokenTimer.stop()
 	w.mu.Lock()
