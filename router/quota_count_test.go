@@ -92,7 +92,7 @@ func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
 	put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.a.router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
 	put.Header.Set("Authorization", "Bearer "+two.tokens["eve"])
 	put.Close = true
-	response, err := http.DefaultClient.Do(put)
+	response, err := new(http.Client).Do(put)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,8 +73,8 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 			c.guard.failedCounts.Inc()
 			took = min(took, maxFailedCount)
 		}
-		quotas := time.Duration(len(c.guard.state.Load().counted))
-		routine := time.After(max(countInterval, took*pausePerCount*quotas))
+		quotas := len(c.guard.state.Load().counted)
+		routine := time.After(max(countInterval, took*pausePerCount*time.Duration(quotas)))
 		if err != nil {
 			took = maxFailedCount
 		}
