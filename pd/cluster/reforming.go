@@ -133,7 +133,8 @@ func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now ti
 }
 
 // moving says why the shard's stores may span several configurations, in which case no
-// majority argument holds; "" if they do not.
+// majority argument holds; "" if they do not. Each store must also stay a voter: once a joint
+// configuration has ended, the missing stores could otherwise elect a leader by themselves.
 func (sh *shard) moving(sealed []sealReport) string {
 	same := func(peers []*metapb.Peer) bool {
 		var stores []uint64
@@ -147,7 +148,7 @@ func (sh *shard) moving(sealed []sealReport) string {
 		if t.generation() != sh.record.Generation {
 			return fmt.Sprintf("store %v had not begun generation %d", t.store, sh.record.Generation)
 		}
-		if !same(t.Peers) {
+		if !same(t.Peers) || !same(votersOf(t.Peers)) {
 			return "its replicas were being moved"
 		}
 	}
@@ -212,7 +213,12 @@ func (sh *shard) votersAt(base sealReport) []*metapb.Peer {
 	if base.generation() < sh.record.Generation {
 		return sh.record.Formation.GetMembers()
 	}
-	return slices.DeleteFunc(slices.Clone(base.Peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
+	return votersOf(base.Peers)
+}
+
+// votersOf leaves out learners, and the voters that a joint configuration removes.
+func votersOf(peers []*metapb.Peer) []*metapb.Peer {
+	return slices.DeleteFunc(slices.Clone(peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
 }
 
 // named reports whether any sealed state lists a replica on the store. If none does, the store
