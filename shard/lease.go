@@ -116,7 +116,7 @@ func (r *Replica) readUnderLease(out *Outbox) {
 			rest = append(rest, read)
 			continue
 		}
-		read.Lease = l.current
+		read.Lease, read.Term = l.current, r.leaderTerm
 		out.Reads = append(out.Reads, read)
 	}
 	clear(q.queued[len(rest):])

@@ -17,6 +17,8 @@ type Read struct {
 	Done  func(*Read)
 	Owner any
 
+	// Term is that of the leader when the read appeared in Outbox.Reads (R12b).
+	Term uint64
 	View engine.View
 	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is
 	// resubmitted as Lapsed and confirmed by a round.
@@ -129,6 +131,9 @@ func (r *Replica) releaseReads(out *Outbox) {
 	kept := q.waiting[:0]
 	for _, w := range q.waiting {
 		if w.index <= applied {
+			for _, read := range w.reads {
+				read.Term = r.leaderTerm
+			}
 			out.Reads = append(out.Reads, w.reads...)
 			r.lease.extend(w.sent)
 		} else {

@@ -66,6 +66,7 @@ type replicaHandle struct {
 	served served
 	// Published by the worker, loaded by anyone.
 	status atomic.Pointer[replicaStatus]
+	term   atomic.Uint64 // no applied entry is of a later one
 }
 
 // replicaStatus is a copy of a replica's state for reports.

@@ -49,6 +49,9 @@ type Request struct {
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
 
 func (r *Request) respond(response *kvpb.Response) {
+	if response.GetError() == nil && r.outlastedItsTerm() {
+		response = kvpb.ErrorResponse(r.deposed())
+	}
 	response.Id = r.Call.Id
 	r.reportCost(response)
 	r.store.inFlight.Add(-r.bytes)

@@ -37,6 +37,7 @@ type pagePart struct {
 	view    engine.View // nil until it is confirmed, and if it is left out
 	locks   *fsm.Txns   // those of view
 	at      readTime
+	term    uint64 // in which it was confirmed; 0 if it may be stale
 }
 
 const (
@@ -141,6 +142,7 @@ func (w *worker) confirmParts(r *Request) {
 	ask := r.Call.GetScanPage()
 	for part := range r.merged.partsOf(w) {
 		if h := part.replica; part.needsRound && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
+			part.term = h.claim.Term
 			part.pin(ask, h.claim.at)
 		}
 	}

@@ -260,10 +260,12 @@ func (w *worker) dispatch() {
 	for i := range w.out.Applies {
 		run := &w.out.Applies[i]
 		h := w.replicas[run.Replica.Identity().Shard]
+		h.publishTerm()
 		w.queueJob(job{replica: h, run: *run})
 	}
 	for _, i := range w.out.Installs {
 		h := w.replicas[i.Replica.Identity().Shard]
+		h.publishTerm()
 		w.queueJob(job{replica: h, task: installSnapshot{h, i.Staged}})
 	}
 	for _, s := range w.out.Discarded {

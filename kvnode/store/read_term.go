@@ -1,0 +1,29 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// A view shows the writes that are applied while a confirmed read waits for a reader. After a change of
+// the leader, these can be writes that the new leader has not applied. A recovery without this store
+// would lose them (R22), so the read must not show them (R12b).
+
+// publishTerm must precede the application of entries, and of a snapshot.
+func (h *replicaHandle) publishTerm() { h.term.Store(h.raft.Term()) }
+
+// outlastedItsTerm reports whether a linearizable read may have seen an entry of a later term.
+func (r *Request) outlastedItsTerm() bool {
+	if r.merged != nil {
+		return slices.ContainsFunc(r.merged.parts, func(p pagePart) bool { return p.term != 0 && p.replica.term.Load() > p.term })
+	}
+	if r.replica == nil { // a cut, whose snapshot precedes its round
+		return false
+	}
+	return r.read.Term != 0 && r.replica.term.Load() > r.read.Term
+}
+
+func (r *Request) deposed() *kvpb.ErrorDetail {
+	return refused(kvpb.Reason_REASON_NOT_LEADER, r.shard(), "store %v lost the leadership during the read", r.store.config.Store)
+}
