@@ -240,7 +240,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: sim soak mutants chaos chaos-mutants bank queues split-faults link-faults power-cuts disk-faults
+.PHONY: release-check model model-large sim soak mutants chaos chaos-mutants bank queues split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -249,6 +249,16 @@ soak: SEEDS = 2000
 soak: ## Run the simulator over SEEDS (2000) fresh seeds, or those from FROM on, on all cores.
 	$(GO) build -o bin/ ./tools/simulator
 	@scripts/soak $(SEEDS) $(FROM)
+
+model: MODEL ?= small
+model: ## Check the models of recovery, splits and transactions with Spin, and replay simulator runs against the first.
+	@command -v spin >/dev/null || scripts/system-packages spin
+	MODEL=$(MODEL) $(GO) test -count=1 -v -timeout 1h -run 'PromisesHold|EachRuleIsNeeded|ModelAllows' ./tools/model ./tools/simulator/sim
+
+model-large: ## The same with larger bounds and more runs; needs 8 GiB.
+	$(MAKE) model MODEL=large
+
+release-check: model-large mutants chaos chaos-mutants power-cuts disk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
