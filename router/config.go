@@ -61,6 +61,8 @@ type Config struct {
 	RedisSplitMulti bool
 	// RedisMultiKey is how MSET, MGET, DEL and the like treat their keys: "atomic", the default, or "per-key".
 	RedisMultiKey string
+	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
+	RedisPipelines string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	RedisKeyspaceEvents string
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
@@ -161,6 +163,7 @@ func (c Config) withDefaults() Config {
 	c.RedisMaxHeldBytes = cmp.Or(c.RedisMaxHeldBytes, 256<<20)
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
+	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
 	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, "127.0.0.1:7403")
@@ -230,6 +233,6 @@ func (c Config) validate() error {
 	}
 	return resp.Config{
 		MaxClients: c.RedisMaxClients, MaxHeldBytes: c.RedisMaxHeldBytes, MaxCursors: c.RedisMaxCursors, KeyspaceEvents: c.RedisKeyspaceEvents,
-		MultiKey: c.RedisMultiKey,
+		MultiKey: c.RedisMultiKey, Pipelines: c.RedisPipelines,
 	}.CheckLimits()
 }

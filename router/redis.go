@@ -43,7 +43,8 @@ func (r *Router) openRedis(s *server, registry *prometheus.Registry) error {
 	protocol, err := resp.New(resp.Config{
 		Store: redisStore{s}, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
-		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
+		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines,
+		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
 		Recorder: r.recorder, ShardOf: redisStore{s}.shardOf, OpenKill: r.config.AdminActions, Feed: redisStore{s}.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		TLS: encryption,
 	})

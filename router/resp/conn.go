@@ -339,6 +339,9 @@ func (c *conn) local(cmd *command, args [][]byte) reply {
 // add puts a command into the batch, after what it must not overtake.
 func (c *conn) add(requests []keyRequest, r reply, held int) {
 	next := call{cmd: c.last.Load(), reply: r, refs: len(requests), held: held}
+	if c.server.config.Pipelines == PipelinesOrdered && !c.batch.keepsTotalOrder(requests) {
+		c.executeBatch()
+	}
 	if !c.batch.add(requests, next) {
 		c.executeBatch()
 		c.batch.add(requests, next)

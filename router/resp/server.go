@@ -71,6 +71,8 @@ type Config struct {
 	SplitMulti bool
 	// MultiKey is how MSET, MGET, DEL and the like treat their keys. Default MultiKeyAtomic.
 	MultiKey string
+	// Pipelines is whether commands on different keys keep their order. Default PipelinesConcurrent.
+	Pipelines string
 	// RunTime bounds one run of a script, or of a command with several keys. Default 5 s.
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
@@ -91,6 +93,7 @@ func (c Config) withDefaults() Config {
 	c.RunTime = cmp.Or(c.RunTime, script.DefaultTimeout)
 	c.RetryTime = cmp.Or(c.RetryTime, 5*time.Second)
 	c.MultiKey = cmp.Or(c.MultiKey, MultiKeyAtomic)
+	c.Pipelines = cmp.Or(c.Pipelines, PipelinesConcurrent)
 	c.MaxCursors = cmp.Or(c.MaxCursors, 65_536)
 	if c.Guard == nil {
 		c.Guard = guard.Open()
@@ -127,6 +130,8 @@ func (c Config) CheckLimits() error {
 		return fmt.Errorf("--redis-notify-keyspace-events is %q: give letters of A%s, such as KEA", c.KeyspaceEvents, classLetters)
 	case c.MultiKey != MultiKeyAtomic && c.MultiKey != MultiKeyPerKey:
 		return fmt.Errorf("--redis-multi-key is %q: give %s or %s", c.MultiKey, MultiKeyAtomic, MultiKeyPerKey)
+	case c.Pipelines != PipelinesConcurrent && c.Pipelines != PipelinesOrdered:
+		return fmt.Errorf("--redis-pipelines is %q: give %s or %s", c.Pipelines, PipelinesConcurrent, PipelinesOrdered)
 	case c.MaxClients < 1:
 		return fmt.Errorf("--redis-max-clients is %d: give a positive number", c.MaxClients)
 	case c.MaxHeldBytes < maxCommandBytes:

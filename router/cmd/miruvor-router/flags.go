@@ -25,6 +25,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", defaults.RedisMaxCursors, "maximum stored SCAN `cursors`")
 	f.BoolVar(&c.RedisSplitMulti, "redis-split-multi", false, "run a MULTI over several tags as one transaction per tag; it is then cheaper, but not atomic as a whole")
 	f.StringVar(&c.RedisMultiKey, "redis-multi-key", defaults.RedisMultiKey, "`mode` of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH with several keys: atomic, or the cheaper per-key")
+	f.StringVar(&c.RedisPipelines, "redis-pipelines", defaults.RedisPipelines, "`mode` of pipelined commands on different keys: concurrent, or the slower ordered, as in Redis")
 	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "", "send these `classes` of keyspace events, such as KEA, until a client sets notify-keyspace-events")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "let FLUSHALL and FLUSHDB remove every key of the cluster")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")

@@ -1,0 +1,21 @@
+package resp
+
+import "bytes"
+
+// The values of Config.Pipelines.
+const (
+	// PipelinesConcurrent runs the pipelined commands of different keys at the same time.
+	PipelinesConcurrent = "concurrent"
+	// PipelinesOrdered starts a command only when those before it are complete, as Redis does.
+	PipelinesOrdered = "ordered"
+)
+
+// keepsTotalOrder reports whether a command can join the batch without passing any other. That holds for
+// commands on one key, which share a request that the shard applies in order.
+func (b *batch) keepsTotalOrder(requests []keyRequest) bool {
+	if b.used == 0 || len(requests) == 0 {
+		return true
+	}
+	first, next := b.slots[0], &requests[0]
+	return b.used == 1 && len(requests) == 1 && !first.wholeTag && !next.wholeTag && bytes.Equal(first.key, next.key)
+}
