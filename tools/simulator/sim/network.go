@@ -48,6 +48,9 @@ func (s sender) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 		n.world.checkAddresses(&envelopes[i])
 		n.world.checker.checkMessage(&envelopes[i])
 		n.checkVote(&envelopes[i])
+		if o := n.world.observer; o != nil {
+			o.sent(n, &envelopes[i])
+		}
 		n.world.membership.checkRemovedSender(n, &envelopes[i])
 		n.world.network.route(packet{link{n.id, to}, copied(envelopes[i])})
 		if n.crashAfterSends > 0 {

@@ -6,6 +6,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime/debug"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
 // World is one run: virtual time, the random source, the cluster and its clients.
@@ -29,6 +31,8 @@ type World struct {
 	bank          *bank        // nil in a run without transactions over shards
 	collections   *collections // nil in a run without them
 
+	observer observer // nil unless the run is replayed against the model
+
 	releases releases
 	splits   splits
 
@@ -43,6 +47,12 @@ type World struct {
 	trace   io.Writer // nil: none
 	hash    uint64
 	steps   int
+}
+
+// observer watches a run without changing it.
+type observer interface {
+	afterEvent()
+	sent(from *node, e *transport.Envelope)
 }
 
 // newWorld makes the cluster of a seed. Its stores are not started yet.
@@ -105,6 +115,9 @@ func (w *World) until(limit Time, holds func() bool) bool {
 		w.now = e.at
 		w.steps++
 		w.runEvent(e.do)
+		if w.observer != nil {
+			w.observer.afterEvent()
+		}
 	}
 	return false
 }

@@ -1,0 +1,136 @@
+package model
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"testing"
+)
+
+var defaultBounds = map[string]string{
+	"recovery": "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0",
+	"split":    "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
+	"commit":   "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
+}
+
+// Moves, as sets of stores.
+const (
+	moveOfOne   = "MOVES=1 STORES=2 FIRST=1 TARGET=2 "
+	moveOfThree = "MOVES=1 STORES=4 FIRST=7 TARGET=14 "
+	shrinkToOne = "MOVES=1 TARGET=4 "
+)
+
+var smallSearches = []search{
+	{spec: "recovery", bounds: "ELECTIONS=1 POWER=1"},
+	{spec: "recovery", bounds: "LOSSES=0 SEALS=2 CANCELS=1"},
+	{spec: "recovery", bounds: "LOSSES=0 SEALS=1 DEPOSED=1 FORCED=1"},
+	{spec: "recovery", bounds: moveOfOne + "POWER=1"},
+	{spec: "recovery", bounds: shrinkToOne + "LOSSES=0 SEALS=1"},
+	{spec: "recovery", bounds: "POWER=1", progress: true},
+	{spec: "split", bounds: "POWER=1"},
+	{spec: "split", bounds: "LOSSES=0 COPIES=1 SEALS=1 CANCELS=1"},
+	{spec: "split", bounds: "WRITES=0 LOSSES=1 COPIES=2", progress: true},
+	{spec: "commit", bounds: "FAILURES=2"},
+	{spec: "commit", bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
+	{spec: "commit", progress: true},
+}
+
+var largeSearches = []search{
+	{spec: "recovery", bounds: "WRITES=2 ELECTIONS=1 POWER=1"},
+	{spec: "recovery", bounds: "LOSSES=3 POWER=1"},
+	{spec: "recovery", bounds: "SEALS=1 CANCELS=1 DEPOSED=1 LOSSES=1 FORCED=1"},
+	{spec: "recovery", bounds: moveOfThree + "LOSSES=1 SEALS=1 POWER=1"},
+	{spec: "recovery", bounds: moveOfOne + "POWER=1 CANCELS=1", progress: true},
+	{spec: "split", bounds: "POWER=1 COPIES=1 CANCELS=1"},
+	{spec: "split", bounds: "WRITES=0 POWER=1 COPIES=1", progress: true},
+	{spec: "commit", bounds: "ATTEMPTS=2 RESTARTS=0"},
+}
+
+// counterexampleBounds has the bounds within which the lack of a rule shows, if the default ones are too small.
+var counterexampleBounds = map[string]search{
+	"R4_VOTES_OUTLIVE_IDS":   {bounds: "WRITES=2 ELECTIONS=1"},
+	"R4_POWER_LOSS_RECORDED": {bounds: "POWER=1"},
+	"R12B_READ_IN_ITS_TERM":  {bounds: "WRITES=2 ELECTIONS=1"},
+	"R19_SEAL_STOPS":         {bounds: "SEALS=1 LOSSES=0"},
+	"R19_SEAL_SYNCS":         {bounds: "POWER=1 SEALS=1 LOSSES=1"},
+	"R19_CURRENT_ATTEMPT":    {bounds: "SEALS=2 CANCELS=1 LOSSES=0"},
+	"R22_MAJORITY":           {bounds: "SEALS=1 LOSSES=0"},
+	"R22_SAME_STORES":        {bounds: shrinkToOne + "SEALS=1 LOSSES=0"},
+	"R22_SAME_VOTERS":        {bounds: shrinkToOne + "SEALS=1 LOSSES=0"},
+	"R22_LEADER_SEALED":      {bounds: "WRITES=2"},
+	"R22_NO_LATER_VOTE":      {bounds: "WRITES=2 ELECTIONS=1"},
+	"R22_NO_LOST_VOTE":       {bounds: "WRITES=2 ELECTIONS=1 POWER=1"},
+	"R23_COMPARE_AND_SWAP":   {bounds: "SEALS=1 LOSSES=0 DEPOSED=1"},
+	"R23_FENCE":              {bounds: moveOfOne + "SEALS=1 LOSSES=0"},
+	"R23_ENTER_FIRST":        {bounds: moveOfOne + "SEALS=1 LOSSES=0"},
+	"R23_LEAVE_WHEN_SYNCED":  {bounds: moveOfOne + "POWER=1"},
+	"R24_LOSS_REPORTED":      {bounds: "POWER=1"},
+	"R24_FORCE_BY_MAJORITY":  {bounds: "SEALS=1 LOSSES=0 FORCED=1"},
+
+	"S11_READY_BEFORE_END":       {bounds: "CANCELS=1 LOSSES=0"},
+	"S12_FENCE_BEFORE_VOID":      {bounds: "CANCELS=1 LOSSES=0"},
+	"S14_SYNC_COVERS_END":        {bounds: "LOSSES=1 SEALS=1 POWER=1"},
+	"S16_CHILD_IS_PROOF":         {bounds: "LOSSES=1 SEALS=1 POWER=1"},
+	"S16_PROOF_OUTLIVES_POWER":   {bounds: "LOSSES=1 SEALS=1 POWER=1"},
+	"S16_ENDED_NEEDS_PROOF":      {bounds: "WRITES=0", progress: true},
+	"S17_COPY_ENDED_PARENT":      {bounds: "WRITES=0 LOSSES=0 COPIES=3", progress: true},
+	"S17_PARENT_MUST_HAVE_ENDED": {bounds: "LOSSES=0 COPIES=1"},
+	"S22_PARENT_DROPPED_LAST":    {bounds: "WRITES=0 LOSSES=0 COPIES=3", progress: true},
+
+	"X9_ABANDONED_RESOLVED": {progress: true},
+	"X10_OWN_ID":            {bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
+}
+
+// redundantRules are covered by another rule within the model. docs/internals/model.md says why they stay.
+var redundantRules = map[string]bool{"S14_SYNC_COVERS_END": true, "S16_CHILD_IS_PROOF": true}
+
+func size(t *testing.T) string {
+	t.Helper()
+	size := os.Getenv("MODEL")
+	if size != "small" && size != "large" {
+		t.Skip("needs Spin: make model")
+	}
+	return size
+}
+
+func TestPromisesHold(t *testing.T) {
+	searches, optimize := smallSearches, "-O0"
+	if size(t) == "large" {
+		searches, optimize = largeSearches, "-O2"
+	}
+	for _, s := range searches {
+		t.Run(fmt.Sprintf("%s %s progress=%v", s.spec, s.bounds, s.progress), func(t *testing.T) {
+			t.Parallel()
+			o := s.run(t, optimize)
+			t.Logf("%d states", o.states)
+			if o.counterexample != "" {
+				t.Error(o.counterexample)
+			}
+		})
+	}
+}
+
+var ruleName = regexp.MustCompile(`(?m)^#define ([RSX][0-9]+[A-Z]?_\w+) +\d+`)
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	size(t)
+	for spec, file := range map[string]string{"recovery": "recovery_steps.pml", "split": "split.pml", "commit": "commit.pml"} {
+		text, err := os.ReadFile(file)
+		rules := ruleName.FindAllStringSubmatch(string(text), -1)
+		if err != nil || len(rules) == 0 {
+			t.Fatalf("no rules in %s: %v", file, err)
+		}
+		for _, rule := range rules {
+			s := counterexampleBounds[rule[1]]
+			s.spec, s.without = spec, rule[1]
+			t.Run(s.without, func(t *testing.T) {
+				t.Parallel()
+				o := s.run(t, "-O0")
+				t.Logf("%d states: %s", o.states, o.counterexample)
+				if needed := o.counterexample != ""; needed == redundantRules[s.without] {
+					t.Errorf("a counterexample was found: %v, want %v", needed, !needed)
+				}
+			})
+		}
+	}
+}
