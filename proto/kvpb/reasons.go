@@ -194,7 +194,7 @@ var table = []Row{
 		"Read the key to see whether it was applied.",
 	},
 	{
-		Reason_REASON_FAULT, Kind_KIND_FAULT, codes.Internal, http.StatusInternalServerError, "ERR", ReadsOnly,
+		Reason_REASON_FAULT, Kind_KIND_FAULT, codes.Internal, http.StatusInternalServerError, "UNKNOWN", ReadsOnly,
 		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect. A read of a damaged block fails after three attempts, and the store keeps running.",
 		"Read the store's log, replace the disk if it is at fault; the other replicas serve meanwhile.",
 	},

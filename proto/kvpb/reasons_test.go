@@ -123,7 +123,7 @@ Every error has one of three kinds, which are the same in gRPC (status details o
 
 - **refused**: the request had no effect.
 - **unknown**: the write may have taken effect. It is [retried](../guides/guarantees.md#retries) only in a session, where it takes effect once.
-- **fault**: the store is [damaged](../internals/storage.md#damaged-table-files).
+- **fault**: the store is [damaged](../internals/storage.md#damaged-table-files). A write may have taken effect.
 
 A failed condition is a result (` + "`applied=false`" + `), not an error.
 

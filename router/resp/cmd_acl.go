@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -237,7 +238,10 @@ func (c *conn) editUsers(w *writer, edit func(*pdpb.AccessPolicy) error) (ok boo
 	if c.server.config.Guard.Enabled() {
 		err = c.server.config.EditAccess(c.ctx, c.caller.Name(), c.net.RemoteAddr().String(), edit)
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		w.fail("UNKNOWN the users may have been changed: " + err.Error())
+	case err != nil:
 		w.fail("ERR " + status.Convert(err).Message())
 	}
 	return err == nil

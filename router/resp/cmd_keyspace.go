@@ -61,11 +61,15 @@ func runFlush(c *conn, w *writer, args [][]byte) {
 	if c.tracker != nil {
 		c.tracker.Flush()
 	}
-	if err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{}); err != nil {
+	err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{})
+	switch reason := kvpb.DetailOf(err).GetReason(); {
+	case err == nil:
+		w.ok()
+	case reason == kvpb.Reason_REASON_PERMISSION_DENIED, reason == kvpb.Reason_REASON_UNAUTHENTICATED: // before the first step
 		w.fail(textOfError(err))
-		return
+	default:
+		w.fail("UNKNOWN some keys may have been deleted, for the others: " + textOfError(err))
 	}
-	w.ok()
 }
 
 const (

@@ -47,6 +47,9 @@ func errExpireTime(name string) string {
 
 // textOf is a failure in the words of the Redis protocol.
 func textOf(d *kvpb.ErrorDetail) string {
+	if d.Kind != kvpb.Kind_KIND_REFUSED { // whatever the reason, every other prefix promises that nothing was written
+		return "UNKNOWN " + d.Message
+	}
 	if d.WrongType {
 		return errWrongType
 	}
