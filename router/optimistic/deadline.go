@@ -66,7 +66,7 @@ func (r *round) dropOverdue(cause error) {
 }
 
 func (j *Job) errOverdue() error {
-	return busy("the command's time ran out after %v behind others on its keys; nothing was written: send less at once",
+	return busy("the command's time ran out after %v behind other scripts and transactions; nothing was written: send less at once",
 		time.Since(j.submitted).Round(time.Millisecond))
 }
 

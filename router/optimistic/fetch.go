@@ -96,6 +96,8 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 // await completes a fetch. During a job's run it may suspend the job instead.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
+		tx.pacer.pause()
+		defer tx.pacer.resume()
 		defer tx.countWait(time.Now())
 	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {

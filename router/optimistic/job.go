@@ -20,6 +20,8 @@ type Job struct {
 	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
 	Context context.Context
 	User    string
+	// Name is that of the command, for errors.
+	Name string
 	// Client is comparable, and equal for the jobs of one connection.
 	Client any
 	// Deadline is when Done is called at the latest. Default: after twice Config.RetryTime.
@@ -47,11 +49,17 @@ type Job struct {
 	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
 	// must all have the same. After an error the hash is not used. It must not block.
 	Enter func(partition.Hash) error
+	// Held, if set, returns the bytes of the budget that the job holds outside its Tx. Run is not active
+	// on another goroutine meanwhile.
+	Held func() int
+	// Charge, if set, gets the time for which Run has computed, as it passes. It must not block.
+	Charge func(time.Duration)
 	// Abandoned reports whether the caller has left. It must not block.
 	Abandoned func() bool
 	// Done is called once, with nil after the commit. It must not block.
 	Done func(error)
 
+	user      *user
 	submitted time.Time
 	margin    time.Duration // see lastStart
 	queue     queueRef

@@ -89,7 +89,9 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 		defer tx.closeSavepoint()
 	}
 	evaluator := effect.Evaluator{Store: &tx.records}
-	return evaluator.Apply(c)
+	out, err := evaluator.Apply(c)
+	tx.pacer.work += evaluator.Work
+	return out, err
 }
 
 // Seen returns whether a key that the job has used exists, and its version unless the round has written it.

@@ -203,9 +203,14 @@ func (r *round) runJobs(tx *Tx) error {
 			r.jobs = append(r.jobs, j)
 			continue
 		}
-		if (errors.Is(err, tx.limit.err) || errors.Is(err, errNoMemory)) && len(r.jobs) > 0 {
+		if lacksRoom(err) && len(r.jobs) > 0 {
 			tx.rollBack()
-			break // it may fit alone
+			break // it may fit as the first
+		}
+		if errors.As(err, new(neverFits)) && all > 1 && !j.alone {
+			j.alone = true // without the reads of the others
+			tx.rollBack()
+			break
 		}
 		err = tx.validateFailure(err)
 		if isConflict(err) || errors.Is(err, errLate) || tx.late() && hadNoEffect(err) || r.failedForOthers(tx, err) {
@@ -213,6 +218,7 @@ func (r *round) runJobs(tx *Tx) error {
 			return err
 		}
 		tx.rollBack()
+		tx.job = nil // it is its caller's again
 		r.setAsideOrFail(j, err)
 	}
 	r.postponed = slices.Concat(rest, r.postponed)

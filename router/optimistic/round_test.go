@@ -42,6 +42,7 @@ func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
 			}
 			j.setDeadline(began, time.Hour)
 			j.declare()
+			r.admit(j)
 			r.assigned.add(j)
 			r.queues[id] = append(r.queues[id], j)
 		}

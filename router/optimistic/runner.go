@@ -16,9 +16,10 @@
 // The package knows no rights: a function checks those of its caller itself.
 //
 //	to change                                  edit
-//	how many jobs wait, run, or share a round  runner.go
+//	how many jobs wait, run, or share a round  runner.go, users.go
+//	how long runs share the CPU                pace.go, cpu.go
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
-//	the keys and bytes of one transaction      tx.go
+//	the keys and bytes of one transaction      limits.go
 //	deadlines; shards without a leader         deadline.go, aside.go
 //	when a slow function gives way             round.go, suspend.go
 //	when undeclared keys are read in advance   predict.go, scout.go
@@ -26,8 +27,10 @@
 package optimistic
 
 import (
+	"context"
 	"errors"
 	"hash/maphash"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,10 +78,12 @@ type Runner struct {
 	running chan struct{} // semaphore
 	idle    chan queueID  // hands a new queue to a waiting goroutine
 	claims  claims
+	cpu     cpu
 
 	confinedUntil atomic.Pointer[time.Time] // see confine.go
 
 	mu       sync.Mutex
+	users    map[string]*user
 	assigned assignments
 	queues   map[queueID][]*Job // has an entry while the queue has a goroutine
 	aside    map[line][]*Job    // see aside.go
@@ -87,12 +92,14 @@ type Runner struct {
 
 // New returns a Runner. Its goroutines end soon after the last job.
 func New(c Config) *Runner {
-	return &Runner{
+	r := &Runner{
 		config: c, running: make(chan struct{}, maxRunning),
-		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{},
+		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{}, users: map[string]*user{},
 		assigned: assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
 		claims:   claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
 	}
+	r.cpu.setCores(runtime.GOMAXPROCS(0))
+	return r
 }
 
 // Jobs counts the jobs that wait or run. A job with keys is counted and queued in one step.
@@ -123,14 +130,14 @@ func (r *Runner) Submit(j *Job) {
 	if j.After != nil {
 		j.queue = j.After.queue // even if j is refused, because a later job may follow it
 	}
-	full := r.jobs.Add(1) > maxJobs
-	if located && !full {
+	err := r.admit(j)
+	if located && err == nil {
 		r.enqueue(j)
 	}
 	r.mu.Unlock()
 	switch {
-	case full:
-		r.finish(j, busy("%d scripts are waiting, this router's maximum: send less at once", maxJobs))
+	case err != nil:
+		r.finish(j, err)
 	case !located:
 		go r.locate(j)
 	}
@@ -138,10 +145,13 @@ func (r *Runner) Submit(j *Job) {
 
 // locate runs a job up to its first key, and queues it there. A job without keys ends here.
 func (r *Runner) locate(j *Job) {
-	tx := &Tx{tables: &tables{}}
-	r.running <- struct{}{}
-	err := j.run(j.Context, tx)
-	<-r.running
+	tx := &Tx{tables: &tables{}, lastStart: j.lastStart()}
+	ctx, cancel := context.WithDeadlineCause(j.Context, tx.lastStart, errLate)
+	err := r.runPaced(ctx, tx, j, j.run)
+	cancel()
+	if errors.Is(err, errLate) {
+		err = j.errOverdue()
+	}
 	if !errors.Is(err, errLocated) {
 		r.finish(j, err)
 		return
@@ -225,12 +235,15 @@ func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 func (r *Runner) finishQueued(j *Job, err error) {
 	r.mu.Lock()
 	r.assigned.remove(j)
+	r.dismiss(j)
 	r.mu.Unlock()
-	r.finish(j, err)
+	j.Done(err)
 }
 
 func (r *Runner) finish(j *Job, err error) {
-	r.jobs.Add(-1)
+	r.mu.Lock()
+	r.dismiss(j)
+	r.mu.Unlock()
 	j.Done(err)
 }
 

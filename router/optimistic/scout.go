@@ -2,7 +2,6 @@ package optimistic
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -72,8 +71,6 @@ func (tx *Tx) scoutAhead(jobs []*Job) {
 }
 
 func (tx *Tx) tryJobs(jobs []*Job) {
-	tx.runner.running <- struct{}{}
-	defer func() { <-tx.runner.running }()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	timeout := time.AfterFunc(maxRunTime, cancel)
@@ -86,12 +83,12 @@ func (tx *Tx) tryJobs(jobs []*Job) {
 		timeout.Reset(runTime(i) - time.Since(began))
 		before := len(tx.scout.missed)
 		tx.job, tx.Found = j, nil
-		err := j.Scout(ctx, tx)
+		err := tx.runner.runPaced(ctx, tx, j, j.Scout)
 		fruitless++
 		if len(tx.scout.missed) > before {
 			fruitless = 0
 		}
-		if fruitless == minScoutedJobs || len(tx.scout.missed) >= maxScoutReads || ctx.Err() != nil || errors.Is(err, tx.limit.err) || isConflict(err) {
+		if fruitless == minScoutedJobs || len(tx.scout.missed) >= maxScoutReads || ctx.Err() != nil || tx.late() || lacksRoom(err) || isConflict(err) {
 			return
 		}
 	}

@@ -35,12 +35,10 @@ func (tx *Tx) runOnce(j *Job) error {
 	if j.Context.Err() != nil {
 		return errCanceled
 	}
-	tx.runner.running <- struct{}{}
-	defer func() { <-tx.runner.running }()
 	ctx, cancel := context.WithCancelCause(j.Context)
 	lastStart := tx.lastStart
 	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel, lastStart) })
-	err := j.run(ctx, tx)
+	err := tx.runner.runPaced(ctx, tx, j, j.run)
 	validation.Stop()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()

@@ -8,61 +8,13 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// MaxKeys bounds the keys of a job, or of any other Redis transaction (X16).
-const MaxKeys = command.MaxTxnKeys
+// What a read and an entry take in memory beside their data. That of an entry includes its commit.
+const readOverhead, entryOverhead = 256, 512
 
-const (
-	maxCommitBytes = command.MaxBatchBytes - 256<<10
-	// framingBytes is the most that a key's comparison and write take in a message beside their data.
-	framingBytes = 64
-	// What a read and an entry take in memory beside their data. That of an entry includes its commit.
-	readOverhead, entryOverhead = 256, 512
-)
-
-// limit bounds the size of a Tx.
-type limit struct {
-	keys int
-	// parts bounds two for each key and one for each key that an earlier job has changed.
-	parts int
-	err   error
-}
-
-var (
-	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key.
-	smallTx = newLimit(500, 1000)
-	// A round takes no further jobs beyond sharedTx. That is room for a few hundred scripts of a job queue.
-	sharedTx = newLimit(2000, command.MaxTxnOps)
-	largeTx  = newLimit(MaxKeys, command.MaxTxnOps)
-
-	errLocated  = errors.New("the job has shown its first key")
-	errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
-)
-
-func newLimit(keys, parts int) *limit {
-	return &limit{keys, parts, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-		"the transaction uses more than %d keys or writes more than %d bytes, or changes collections too often; nothing was written: split it", keys, maxCommitBytes)}
-}
-
-// limitAfter returns the limit for the job that follows so many others in a round.
-func (tx *Tx) limitAfter(jobs int) *limit {
-	switch {
-	case tx.confined:
-		return smallTx
-	case jobs > 0:
-		return sharedTx
-	}
-	return largeTx
-}
-
-func (l *limit) allows(keys int, s size) bool {
-	writes := s.writes + s.acceptedKeys
-	return keys <= l.keys && 2*keys+s.acceptedKeys <= l.parts && 2*keys+writes <= command.MaxTxnOps &&
-		s.commitBytes <= maxCommitBytes && s.commitBytes+(keys+writes)*framingBytes <= command.MaxBatchBytes
-}
+var errLocated = errors.New("the job has shown its first key")
 
 // size is what entries take beyond what any entry does.
 type size struct {
@@ -107,13 +59,14 @@ type Tx struct {
 
 	// Of the current job.
 	job         *Job
-	limit       *limit
+	limit       limit
 	first       []byte // key
 	rerun       bool   // it has been suspended once
 	wrote       bool
 	readFailed  bool    // its error is that of the shard
 	ttlFromRead bool    // see clock
 	records     records // of its current command
+	pacer       pacer
 	savepoint   savepoint
 	example     example
 
@@ -211,7 +164,7 @@ func (tx *Tx) reserve(n int) error {
 	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
 	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+n)
 	if !tx.runner.config.Budget.TryGrow(tx.held, need) {
-		return errNoMemory
+		return tx.NoMemory(budget.Cost(need) - budget.Cost(tx.held))
 	}
 	tx.held = need
 	return nil
@@ -269,8 +222,8 @@ func (tx *Tx) store(e entry) error {
 		keys++
 	}
 	tx.grown = tx.grown || keys > maxReusedKeys
-	if !tx.limit.allows(keys, grown) {
-		return tx.limit.err
+	if err := tx.check(keys, grown); err != nil {
+		return err
 	}
 	if err := tx.reserve(grown.memory() - tx.memory()); err != nil {
 		return err
@@ -365,6 +318,7 @@ func (tx *Tx) reset() {
 	tx.held = 0
 	tx.compared = 0
 	tx.failed = nil
+	tx.job = nil
 	tx.grown = tx.grown || len(tx.reads) > maxReusedKeys
 	clear(tx.reads)
 	clear(tx.entries)

@@ -217,6 +217,9 @@ func (c *conn) growTransaction(n int) (errText string) {
 		c.tx.owner = c.caller.Owner()
 	}
 	cost := budget.Cost(c.tx.bytes+n) - budget.Cost(c.tx.bytes)
+	if c.server.lasting.Exceeds(c.tx.owner, c.tx.lasting+cost) {
+		return "ERR " + neverFits(c.server.table.byName["multi"], "commands and replies", c.server.lasting.Max)
+	}
 	if !c.server.acquireLasting(c.tx.owner, cost) {
 		return withShare(errTooMuchHeld, &c.server.lasting, c.tx.owner)
 	}

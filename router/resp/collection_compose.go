@@ -197,6 +197,9 @@ func (k *composer) do(req *keyRequest) (*kvpb.Response, error) {
 	k.used[string(req.key)] = k.used[string(req.key)] || req.write
 	size := response.SizeVT()
 	j.moved += size
+	if err := j.pace(size); err != nil {
+		return nil, err
+	}
 	return response, k.hold(size)
 }
 
@@ -204,7 +207,7 @@ func (k *composer) do(req *keyRequest) (*kvpb.Response, error) {
 // command that repeats a large key, and its round waits for it.
 func (k *composer) checkTime() error {
 	if limit := k.job.conn.server.config.RunTime; time.Since(k.began) > limit {
-		return script.Error(fmt.Sprintf("ERR the command exceeded the time limit of %v; nothing was written: use fewer or smaller keys", limit))
+		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", k.name, limit))
 	}
 	return context.Cause(k.job.ctx)
 }

@@ -74,12 +74,13 @@ type batch struct {
 	begun    int // how many of them have been started
 	// byKey finds the slot of a key by its hash. It lacks the slots from
 	// indexed on: most batches have one command and never look.
-	byKey     map[uint64]*slot
-	indexed   int
-	tags      tagOrder
-	owners    hashOwners
-	returning returningWrites
-	waited    bool // since the last look at the clock
+	byKey      map[uint64]*slot
+	indexed    int
+	tags       tagOrder
+	owners     hashOwners
+	returning  returningWrites
+	waited     bool // since the last look at the clock
+	lastWanted int  // bytes of the last call that got noMemory
 
 	small      atomic.Int64 // bytes of the values of small responses
 	missing    atomic.Int64
@@ -115,6 +116,7 @@ type slot struct {
 	reads    *kvpb.TxnRequest        // set if it carries several reading ops
 	response atomic.Pointer[kvpb.Response]
 	held     int // bytes of the response
+	wanted   int // even if they were refused
 	heldIn   *budget.Budget
 	respond  func(*kvpb.Response)
 }
@@ -138,6 +140,9 @@ func (b *batch) add(requests []keyRequest, c call) bool {
 	}
 	b.reserve(min(len(requests), maxBatchRequests)) // a first command runs even without room
 	for _, req := range requests {
+		if req.job != nil {
+			req.job.describe(&c)
+		}
 		b.refs = append(b.refs, b.place(req))
 	}
 	b.calls = append(b.calls, c)
@@ -250,8 +255,9 @@ func (b *batch) push(req keyRequest) ref {
 
 // fill is the response callback. It may run on any goroutine.
 func (b *batch) fill(s *slot, r *kvpb.Response) {
-	if !b.hold(s, s.valueBytes(r)) {
-		r = refused(kvpb.Reason_REASON_BUSY, tooMuchHeld)
+	s.wanted = s.valueBytes(r)
+	if !b.hold(s, s.wanted) {
+		r = noMemory
 	}
 	s.response.Store(r)
 	missing := b.missing.Add(-1)
@@ -314,6 +320,7 @@ func (b *batch) execute(w *writer) {
 				b.slow(c.cmd, b.refs[at-c.refs].slot.key, took)
 			}
 		}
+		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
 		c.reply(w, responses)
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)

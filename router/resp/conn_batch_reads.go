@@ -34,8 +34,9 @@ func (b *batch) nthRead(s *slot, response *kvpb.Response, n int) *kvpb.Response 
 	response = <-responses
 	s.heldIn.Release(s.held) // the previous op's reply is written
 	s.held = 0
-	if !b.hold(s, response.SizeVT()) {
-		return refused(kvpb.Reason_REASON_BUSY, tooMuchHeld)
+	s.wanted = response.SizeVT()
+	if !b.hold(s, s.wanted) {
+		return noMemory
 	}
 	return response
 }

@@ -102,7 +102,7 @@ func (b *blockedCall) run(commandBytes int) {
 	if b.firstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
 		return
 	}
-	release, errText := c.server.reserveWaiter(c.caller.Owner(), b.keys, commandBytes)
+	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.keys, commandBytes)
 	if errText != "" {
 		if !b.try(true) {
 			b.refuse(errText)
@@ -128,8 +128,11 @@ func (b *blockedCall) run(commandBytes int) {
 
 // reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
 // the budget, which already pays for commandBytes.
-func (s *Server) reserveWaiter(owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
+func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
 	places := len(keys)*placeBytes + 2*argBytes(keys)
+	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
+		return nil, "ERR " + neverFits(cmd, "blocked clients", s.waits.bytes.Max)
+	}
 	if !s.waits.bytes.TryAcquire(owner, places+commandBytes) {
 		return nil, withShare(errTooManyBlocked, &s.waits.bytes, owner)
 	}

@@ -383,7 +383,7 @@ func TestMemoryPerCommandIsBounded(t *testing.T) {
 	for i := range 2000 {
 		mget = append(mget, strconv.Itoa(i))
 	}
-	if got := c.Do(mget...); !strings.HasPrefix(got, "-TRYAGAIN this router's memory limit") {
+	if got := c.Do(mget...); !strings.HasPrefix(got, "-ERR 'mget' needs more memory than this router has") {
 		t.Errorf("60 MB where 16 are allowed: %.100q", got)
 	}
 	if got := c.Do(mget[:400]...); !strings.HasPrefix(got, "*399\r\n$30720\r\n") {

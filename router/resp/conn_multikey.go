@@ -38,10 +38,14 @@ func (c *conn) runInParts(cmd *command, q request) {
 		c.batch.add(requests, part)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.bytes+s.valueBytes) {
-			c.add(nil, fails(errTooMuchHeld), held) // only reads have values
+			c.add(nil, fails(c.server.errNoRoom(cmd, q.bytes+s.valueBytes)), held) // only reads have values
 			return
 		}
 		held = q.bytes + s.valueBytes
+		if s.first == noMemory.GetError() && c.server.budget.Exceeds(held+c.batch.lastWanted) {
+			c.add(nil, fails(c.server.errNoRoom(cmd, held+c.batch.lastWanted)), held)
+			return
+		}
 		if s.failed > 0 && !writes {
 			break
 		}

@@ -130,6 +130,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	}
 	s.output, err = server.engine.Run(j.ctx, s.script.Script, script.Request{
 		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.scouting,
+		Pacer: j.tx, Owner: s.conn.caller.Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
 			w.buf, w.proto = w.buf[:0], proto
@@ -189,7 +190,7 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 		s.recordUse(j, cmd, step.requests)
 		size = max(size, s.buffered)
 		if !s.conn.server.budget.TryGrow(s.buffered, size) {
-			return script.Error(errTooMuchHeld)
+			return j.tx.NoMemory(budget.Cost(size))
 		}
 		s.buffered = size
 		step.reply(w, step.responses)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/script"
@@ -16,9 +17,9 @@ const (
 	maxJobReplyBytes = 64 << 20
 	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
 	freeJobBytes = maxFreeBytes / maxBatchCalls
+	// A composed command offers to give way after paceBytes, of which each op counts opBytes.
+	paceBytes, opBytes = 64 << 10, 4 << 10
 )
-
-var errJobReplyTooLarge = script.Error(fmt.Sprintf("ERR the replies have more than %d bytes; nothing was written: ask for less", maxJobReplyBytes))
 
 // jobDone is the response of every job, which keeps its own results.
 var jobDone = &kvpb.Response{}
@@ -41,6 +42,8 @@ type job struct {
 	keys [][]byte
 	body func(*job) error
 
+	commandBytes int
+
 	submission optimistic.Job
 	oneHash    bool            // of keys
 	wide       bool            // see tagOrder
@@ -55,6 +58,7 @@ type job struct {
 	moved    int             // bytes that it read and wrote, for quotas
 	unpaid   int             // requests beyond those charged at admission, for quotas
 	found    map[string]bool // see Tx.Found; nil unless a missing key is watched
+	unpaced  int             // see pace
 	err      error
 }
 
@@ -106,7 +110,11 @@ func (j *job) start(respond func(*kvpb.Response)) {
 	s.Client, s.Abandoned = j.conn, j.conn.hungUp
 	config := &j.conn.server.config
 	s.Deadline = time.Now().Add(max(config.Store.Timeout(), config.RunTime+config.RetryTime))
+	if j.conn.caller.Metered() {
+		s.Charge = j.conn.caller.ChargeTime
+	}
 	s.Run, s.Scout = j.run, j.scout
+	s.Held = j.charged
 	s.Done = func(err error) {
 		j.ctx = nil
 		j.tx = nil
@@ -159,7 +167,7 @@ func (j *job) execute(s *step) (size int, err error) {
 		}
 		size += response.SizeVT()
 		if size > maxJobReplyBytes {
-			return 0, errJobReplyTooLarge
+			return 0, j.errRepliesTooLarge()
 		}
 		s.responses = append(s.responses, response)
 	}
@@ -196,16 +204,41 @@ func (j *job) prefetch(requests []keyRequest) error {
 	return j.tx.Prefetch(keys)
 }
 
+// pace follows an op of a composed command, which has returned so many bytes.
+func (j *job) pace(bytes int) error {
+	j.unpaced += opBytes + bytes
+	if j.unpaced < paceBytes {
+		return nil
+	}
+	j.unpaced = 0
+	return j.tx.Pace(nil)
+}
+
 // hold charges n bytes until the job's reply is written.
 func (j *job) hold(n int) error {
 	switch {
 	case j.held+n > maxJobReplyBytes:
-		return errJobReplyTooLarge
+		return j.errRepliesTooLarge()
 	case !j.conn.server.budget.TryAcquire(jobCost(j.held+n) - jobCost(j.held)):
-		return script.Error(errTooMuchHeld)
+		return j.tx.NoMemory(jobCost(j.held+n) - jobCost(j.held))
 	}
 	j.held += n
 	return nil
+}
+
+func (j *job) errRepliesTooLarge() error {
+	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once", j.submission.Name, maxJobReplyBytes))
+}
+
+// charged is what the job holds of the budget outside its transaction.
+func (j *job) charged() int { return budget.Cost(j.commandBytes) + jobCost(j.held) }
+
+// describe takes what the batch knows of the job's command.
+func (j *job) describe(c *call) {
+	j.commandBytes = c.held
+	if c.cmd != nil {
+		j.submission.Name = c.cmd.name
+	}
 }
 
 func (j *job) release() { j.releaseTo(0) }

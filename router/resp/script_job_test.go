@@ -32,7 +32,7 @@ func TestTheRepliesThatAScriptReadsAreCharged(t *testing.T) {
 	s, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	c := redistest.Dial(t, addr)
 	const read = "eval return(#redis.call('mget',unpack(ARGV))) 1 a"
-	exchange(t, c, read+" a a; "+read+strings.Repeat(" a", 17), ":2 -TRYAGAIN")
+	exchange(t, c, read+" a a; "+read+strings.Repeat(" a", 17), ":2 -ERR")
 	waittest.Until(t, "all memory is released", func() bool { return s.Held() == 0 })
 }
 

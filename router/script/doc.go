@@ -17,7 +17,8 @@
 //
 //	to change                                    edit
 //	the time limit, the memory limit, Kill       engine.go
-//	what a value costs; how many runs are large  memory.go
+//	what a value costs; how many runs are large  memory.go; large.go
+//	how often a run offers to give way           pace.go
 //	the limits on source code; shebang flags     compile.go
 //	the limits on call depth and stack           state.go
 //	redis.call and the other redis functions     lib_redis.go
@@ -26,6 +27,6 @@
 //	Lua patterns; numbers as text; tables        patterns.go; numbers.go; tables.go
 //	a form that gopher-lua gets wrong            rewrite.go or source.go, and testdata/same.txt
 //	which commands a script may call             package resp
-//	keys per script; how long it is retried      router/optimistic/tx.go; router/resp/server.go
+//	keys per script; how long it is retried      router/optimistic/limits.go; router/resp/server.go
 //	the size of the script cache                 router/resp/script_cache.go
 package script

@@ -52,6 +52,10 @@ type Request struct {
 	Allowed func(args [][]byte) (allowed, known bool)
 	// Quiet makes redis.log write nothing.
 	Quiet bool
+	// Pacer may be nil.
+	Pacer Pacer
+	// Owner is the user, or "" if there are no users.
+	Owner string
 }
 
 // Engine runs scripts. It is safe for concurrent use.
@@ -60,7 +64,7 @@ type Engine struct {
 	errTimeout, errMemory error
 	globals, stringMeta   *lua.LTable
 	states                sync.Pool
-	largeRuns             chan struct{} // a semaphore, see smallRunBytes
+	largeRuns             largeRuns
 	logRate               *rate.Limiter
 
 	mu      sync.Mutex
@@ -79,7 +83,6 @@ func NewEngine(cfg Config) *Engine {
 		errMemory:  Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
 		globals:    baseLibrary(),
 		running:    map[*state]time.Time{},
-		largeRuns:  make(chan struct{}, maxLargeRuns),
 		logRate:    rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
 	}
 	e.stringMeta = stringMetatable(e.globals.RawGetString("string"))

@@ -63,6 +63,7 @@ func (c call) command() (reply lua.LValue, failed bool) {
 	if problem != "" {
 		return c.errorTable("ERR " + problem), true
 	}
+	c.steps += commandSteps
 	raw, err := c.req.Call(args, c.proto)
 	if err != nil {
 		c.abort(err)

@@ -45,6 +45,7 @@ func (s *state) charge(n int) {
 
 // account adds n bytes that are reachable or part of scratch, and enforces the limits.
 func (s *state) account(n int) {
+	s.steps += n / bytesPerStep
 	s.poll()
 	s.used += int64(n)
 	if s.used <= s.measureAt {
@@ -56,14 +57,7 @@ func (s *state) account(n int) {
 		s.abort(s.engine.errMemory)
 	}
 	if s.used > smallRunBytes && !s.large {
-		select {
-		case s.engine.largeRuns <- struct{}{}:
-			s.large = true
-		case <-s.done:
-			s.poll()
-		case <-s.stopped.Done():
-			s.poll()
-		}
+		s.becomeLarge()
 	}
 	if !s.large {
 		limit = min(limit, smallRunBytes)

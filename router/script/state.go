@@ -45,7 +45,7 @@ type state struct {
 	// upvalues of a thread, which would detach closures outside the pcall from
 	// their variables if they shared its thread.
 	threads []*lua.LState
-	// stopped ends at the time limit of a run, or by Kill. The state is then dropped, so all its runs
+	// stopped ends at the time limit of a run, by Kill or by its Pacer. The state is then dropped, so all its runs
 	// can share the context and the timer.
 	stopped   context.Context
 	stop      context.CancelCauseFunc
@@ -67,6 +67,7 @@ type run struct {
 	seed   uint64 // of math.random
 	seeded bool
 
+	steps    int // since the last Pace
 	pcalls   int
 	throwing bool   // the error under way is from throw, not from the virtual machine
 	thrownAt string // source and line of the last error
@@ -87,6 +88,7 @@ func (t *threadContext) Done() <-chan struct{} {
 		t.chargedSlots += grown
 		t.state.account(grown * stackSlotBytes)
 	}
+	t.state.step(1)
 	if t.state.stopped.Err() != nil {
 		return t.state.stopped.Done()
 	}
@@ -144,7 +146,7 @@ func (s *state) addThread() {
 // release ends a run. Only a small state that ended in order is reused.
 func (s *state) release(reusable bool) {
 	if s.large {
-		<-s.engine.largeRuns
+		s.engine.largeRuns.release(s.req.Owner)
 	}
 	if !reusable || s.large || s.aborted != nil || len(s.threads) > maxIdleThreads {
 		return
@@ -234,6 +236,7 @@ func (s *state) abort(err error) {
 // poll aborts a run that is out of time or killed. Every loop in Go whose length
 // the script chooses calls it, directly or through charge or grow.
 func (s *state) poll() {
+	s.step(pollSteps)
 	if err := s.interruption(); err != nil {
 		s.abort(err)
 	}
