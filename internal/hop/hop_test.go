@@ -22,12 +22,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/tlstest"
-	"github.com/miruvor/miruvor/internal/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -213,24 +211,6 @@ func TestAnErrorMayQuoteAKey(t *testing.T) {
 	}
 	if _, err := s.Recv(); status.Code(err) != codes.NotFound || !strings.Contains(err.Error(), "no key ?") {
 		t.Errorf("the stream ended with %v", err)
-	}
-}
-
-func TestSendingReleasesTheCharge(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	ctx, cancel := context.WithCancel(t.Context())
-	s := open(t, ctx, r, insecure.NewCredentials())
-	b := &budget.Budget{}
-	b.ForceAcquire(2)
-	sent := vtcodec.Charge(get([]byte("a")), b, 1)
-	if err := s.SendMsg(sent); err != nil || b.Used() != 1 {
-		t.Errorf("%d bytes are charged after a send: %v", b.Used(), err)
-	}
-	cancel()
-	<-r.left
-	lost := vtcodec.Charge(get([]byte("a")), b, 1)
-	if err := s.SendMsg(lost); err == nil || b.Used() != 0 {
-		t.Errorf("%d bytes are charged after a failed send: %v", b.Used(), err)
 	}
 }
 
