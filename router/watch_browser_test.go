@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -90,7 +90,7 @@ type site struct {
 func newSite(t *testing.T, h *fixture) *site {
 	s := &site{reports: make(chan string, 100)}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: h.router.HTTPAddr()})
-	proxy.ErrorLog = log.New(io.Discard, "", 0)
+	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, watchPage) })
 	mux.HandleFunc("/report", func(_ http.ResponseWriter, r *http.Request) {

@@ -111,8 +111,10 @@ func TestASessionListsWhatItsUserMayReadWithoutARefusal(t *testing.T) {
 	for _, u := range policy.Users {
 		if u.Name == "guest" {
 			u.Grants = []*pdpb.Grant{
-				{Prefix: []byte("shop/"), Read: true}, {Prefix: []byte("motd"), Exact: true, Read: true},
-				{Prefix: []byte("log/"), Write: true}, {Prefix: []byte("news"), Channel: true, Read: true},
+				{Prefix: []byte("shop/"), Read: true},
+				{Prefix: []byte("motd"), Exact: true, Read: true},
+				{Prefix: []byte("log/"), Write: true},
+				{Prefix: []byte("news"), Channel: true, Read: true},
 			}
 		}
 	}

@@ -71,8 +71,14 @@ func TestPackedTokensFitAHeaderOf8KiB(t *testing.T) {
 		began, shards int
 		spread        uint64
 	}{
-		{4096, 4096, 500}, {2200, 2200, 1e6}, {1500, 1500, 1e9}, {900, 900, 1e15},
-		{16, 3600, 500}, {16, 2000, 1e6}, {16, 1400, 1e9}, {16, 850, 1e15},
+		{4096, 4096, 500},
+		{2200, 2200, 1e6},
+		{1500, 1500, 1e9},
+		{900, 900, 1e15},
+		{16, 3600, 500},
+		{16, 2000, 1e6},
+		{16, 1400, 1e9},
+		{16, 850, 1e15},
 	} {
 		packed := wantRoundTrip(t, marksOf(c.began, c.shards, c.spread))
 		line := len("Last-Event-ID: \r\n") + base64.RawURLEncoding.EncodedLen(len(packed))
