@@ -93,8 +93,12 @@ func TestAnEtcdPageThatMayBeTooLargeIsAskedForWithFewerKeys(t *testing.T) {
 		if read != len(all) || failed > 3 {
 			t.Errorf("%v: read %d of %d keys, with %d failures", failure, read, len(all), failed)
 		}
-		if p.shrinkAfter(rpctypes.ErrCompacted) || p.shrinkAfter(failure) && p.shrinkAfter(failure) {
-			t.Error("it retries another error, or a page of one key")
+		if p.shrinkAfter(rpctypes.ErrCompacted) {
+			t.Error("it retries after a compaction")
+		}
+		p.limit = 1
+		if p.shrinkAfter(failure) {
+			t.Error("it retries a page of one key")
 		}
 	}
 }
