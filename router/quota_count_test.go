@@ -53,6 +53,7 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 		"elements": {"rpush", "eve", value},
 		"offsets":  {"setrange", "eve:N", fmt.Sprint(size), "x"},
 		"batches":  {"mset", "eve:Na", value[size/2:], "eve:Nb", value[size/2:]},
+		"scripts":  {"eval", fmt.Sprintf("return redis.call('hset', KEYS[1], ARGV[1], string.rep('x', %d))", size), "1", "eve", ":N"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			two := openWithStorageQuota(t)

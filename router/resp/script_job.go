@@ -59,6 +59,7 @@ type job struct {
 	unpaid   int             // requests beyond those charged at admission, for quotas
 	found    map[string]bool // see Tx.Found; nil unless a missing key is watched
 	unpaced  int             // see pace
+	storage  jobStorage
 	err      error
 }
 
@@ -119,6 +120,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 		j.ctx = nil
 		j.tx = nil
 		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
+		j.storage.settle()
 		j.err = err
 		respond(jobDone)
 	}
@@ -132,7 +134,11 @@ func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
 	j.tx = tx
 	tx.Found = j.found
 	j.moved, j.unpaid = 0, 0
-	return j.body(j)
+	j.storage.settle()
+	if err := j.body(j); err != nil || j.scouting {
+		return err
+	}
+	return j.storage.reserve(j.conn.caller)
 }
 
 // runStep runs a queued command, and keeps what its reply needs.
@@ -186,6 +192,7 @@ func (j *job) do(req *keyRequest) (*kvpb.Response, error) {
 	}
 	if req.write {
 		j.moved += req.request.SizeVT()
+		j.storage.add(j.conn.caller, req, response)
 	}
 	return response, nil
 }

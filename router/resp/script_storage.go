@@ -1,0 +1,36 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/script"
+)
+
+// jobStorage charges the writes of a job to the quotas of storage, because the runner commits them as
+// the router. It does so after each run, where a refusal leaves nothing half done.
+type jobStorage struct {
+	growth      guard.Growth // of the current run
+	reservation *guard.Reservation
+}
+
+func (s *jobStorage) add(caller *guard.Caller, req *keyRequest, response *kvpb.Response) {
+	if caller.LimitsStorage() {
+		s.growth.Add(req.request, req.move)
+		s.growth.AddDeliveries(req.request, response)
+	}
+}
+
+func (s *jobStorage) reserve(caller *guard.Caller) error {
+	var d *kvpb.ErrorDetail
+	s.reservation, d = caller.Reserve("commit", &s.growth)
+	if d != nil {
+		return script.Error(textOf(d))
+	}
+	return nil
+}
+
+// settle follows a run that has been committed or dropped.
+func (s *jobStorage) settle() {
+	s.reservation.Settle()
+	*s = jobStorage{}
+}
