@@ -101,6 +101,7 @@ func (e *sealRequest) handle(w *worker) {
 // retire removes a replica from the worker and drops its unsent messages.
 func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	delete(w.replicas, h.shard)
+	h.endReads()
 	w.byShard = without(w.byShard, h)
 	w.store.update(h.shard, func(l *lifecycle) { l.running = nil })
 	w.out.Drop(h.raft)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math"
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -12,6 +13,14 @@ import (
 
 // publishTerm must precede the application of entries, and of a snapshot.
 func (h *replicaHandle) publishTerm() { h.term.Store(h.raft.Term()) }
+
+// endReads fails the reads of a retired replica, because its successor may write to the same space.
+func (h *replicaHandle) endReads() { h.term.Store(math.MaxUint64) }
+
+// showsState reports whether a response to a read depends on the data.
+func showsState(response *kvpb.Response) bool {
+	return response.GetError() == nil || response.GetError().GetWrongType()
+}
 
 // outlastedItsTerm reports whether a linearizable read may have seen an entry of a later term.
 func (r *Request) outlastedItsTerm() bool {

@@ -49,7 +49,7 @@ type Request struct {
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
 
 func (r *Request) respond(response *kvpb.Response) {
-	if response.GetError() == nil && r.outlastedItsTerm() {
+	if showsState(response) && r.outlastedItsTerm() {
 		response = kvpb.ErrorResponse(r.deposed())
 	}
 	response.Id = r.Call.Id
