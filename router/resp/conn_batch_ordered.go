@@ -13,8 +13,11 @@ const (
 // keepsTotalOrder reports whether a command can join the batch without passing any other. That holds for
 // commands on one key, which share a request that the shard applies in order.
 func (b *batch) keepsTotalOrder(requests []keyRequest) bool {
-	if b.used == 0 || len(requests) == 0 {
+	if b.empty() || len(requests) == 0 {
 		return true
+	}
+	if b.calls[len(b.calls)-1].refs == 0 { // it acts when its reply is written, as PUBLISH does
+		return false
 	}
 	first, next := b.slots[0], &requests[0]
 	return b.used == 1 && len(requests) == 1 && !first.wholeTag && !next.wholeTag && bytes.Equal(first.key, next.key)

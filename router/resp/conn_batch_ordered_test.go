@@ -2,11 +2,26 @@ package resp_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/router/resp"
 )
+
+func TestAnOrderedPipelinePublishesBeforeItsNextWrite(t *testing.T) {
+	m := newFakeStore()
+	_, addr := serve(t, m, func(c *resp.Config) { c.Pipelines = resp.PipelinesOrdered })
+	c, subscriber := redistest.Dial(t, addr), redistest.Dial(t, addr)
+	subscriber.Do("subscribe", "news")
+	g := closeGate(m, "a")
+	defer g.open("a")
+	c.Send(pipeline("publish news first", "set a 1"))
+	g.await(t, "a")
+	if got := subscriber.Answer(); !strings.Contains(got, "first") {
+		t.Errorf("the subscriber gets %q", got)
+	}
+}
 
 // While the first command waits, a second client must see nothing of the command behind it.
 func TestAnOrderedPipelineLetsNoCommandPass(t *testing.T) {
