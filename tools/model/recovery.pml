@@ -138,7 +138,7 @@ end:	do
 	}
 #endif
 	:: d_step { spend(deposed) && mayRecover(sealedStores) -> deposed--; decide(latePlan, sealedStores) }
-	:: d_step { spend(forced) && mayForce(sealedStores) -> forced--; lossAccepted = true; decide(plan, sealedStores); form(plan); ordered = false }
+	:: d_step { spend(forced) && mayForce(sealedStores) -> forced--; forcedUpTo = gen; decide(plan, sealedStores); form(plan); ordered = false }
 	od
 }
 

@@ -50,6 +50,7 @@ typedef Generation {
 	Index exposed;  /* the last entry that a client has seen */
 	Index promised; /* the same, less what a power failure may take */
 	Index kept;     /* how much of this log the next generation has */
+	bool reported;  /* the recovery that cut it has reported a possible loss */
 }
 
 typedef Store {
@@ -72,8 +73,7 @@ byte leaderOf[TERMS + 1];
 /* The shard's record in etcd. */
 byte gen; byte S; bool sealing; byte attempt;
 byte canceledGen; byte canceledAttempt;
-bool lossReported;
-bool lossAccepted; /* by an administrator */
+byte forcedUpTo; /* an administrator has accepted the loss of any part of these generations */
 
 hidden byte g;
 
@@ -89,13 +89,13 @@ hidden byte g;
 
 /* The promises. */
 
-#define isKept(g, index) ((g) == gen || lossAccepted || (index) <= generation[g].kept)
+#define isKept(g, index) ((g) == gen || (g) <= forcedUpTo || (index) <= generation[g].kept)
 #define lostNothing(s)   (store[s].gen == 0 || isKept(store[s].gen, store[s].shown))
 
 inline checkPromises() {
 	for (g : 1 .. gen) {
 		assert(isKept(g, generation[g].promised));                /* nothing is lost unless the power failed */
-		assert(isKept(g, generation[g].exposed) || lossReported)  /* and then the loss is reported */
+		assert(isKept(g, generation[g].exposed) || generation[g].reported)  /* and then the loss is reported */
 	}
 	assert(those(lostNothing) == ALL)
 }
@@ -238,12 +238,12 @@ inline decide(plan, q) {
 
 inline form(plan) {
 	for (g : plan.from .. gen) {
-		generation[g].kept = (g == plan.from -> plan.base : 0)
+		generation[g].kept = (g == plan.from -> plan.base : 0);
+		generation[g].reported = generation[g].reported || plan.loss
 	}
 	gen++;
 	S = plan.stores;
 	sealing = false;
-	lossReported = lossReported || plan.loss;
 	generation[gen].from = plan.from;
 	generation[gen].base = plan.base;
 	generation[gen].end = plan.base;

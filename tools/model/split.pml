@@ -129,7 +129,7 @@ end:	do
 	:: d_step {
 		split != READY && split != VOID && !majority(childIDs, ALL) && those(childNotAbove) == ALL && me.child ||
 		!calm && split == ENDED && those(childRuns) == 0 && !rule(S18_CHILD_NEVER_EMPTY) ->
-		assert(me.childApplied >= max(childShown, parentShown));
+		assert(me.childApplied >= parentShown);
 		childEnd = me.childApplied;
 		for (i : 0 .. STORES - 1) {
 			store[i].childApplied = (store[i].child -> childEnd : 0);

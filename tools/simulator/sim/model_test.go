@@ -43,7 +43,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 		}
 	}
 	t.Log("steps:", seen)
-	for _, name := range []string{"POWER", "SEAL", "FORM", "JOINED", "LEAVE", "DISCARD"} {
+	for _, name := range []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD"} {
 		if seen[name] == 0 {
 			t.Errorf("no run has a step %s", name)
 		}
