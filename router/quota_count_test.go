@@ -97,7 +97,7 @@ func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response.Body.Close()
+	_ = response.Body.Close()
 	if response.StatusCode != http.StatusInsufficientStorage {
 		t.Errorf("HTTP: %s", response.Status)
 	}

@@ -219,7 +219,7 @@ func largestOps() []opForm {
 	piece := collection.Piece{Type: collection.List, Last: true}
 	piece.Add(collection.Element{member})
 	return []opForm{
-		{"usage size hlen hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
+		{"usage hlen hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
 		{"dump zinputpage xinfo|full", op{Ints: []int64{0}}},
 		{"load", op{Args: [][]byte{collection.AppendPiece(nil, &piece)}}},
 		{"hset hsetnx", op{Args: [][]byte{field, field}}},
@@ -233,7 +233,7 @@ func largestOps() []opForm {
 		{"sadd srem sismember smismember sinterstore sunionstore sdiffstore", op{Args: [][]byte{member}}},
 		{"lpush rpush sortstore zrem zscore zmscore zrank zinputscores", op{Args: [][]byte{member}}},
 		{"lrange ltrim zrange zremrangebyrank", op{Ints: []int64{0, -1}}},
-		{"lindex", op{Ints: []int64{0}}},
+		{"lindex size", op{Ints: []int64{0}}},
 		{"lset lrem zadd zincr zunionstore zinterstore zdiffstore zrangestore", op{Ints: []int64{0}, Args: [][]byte{absent}}},
 		{"linsert", op{Args: [][]byte{absent, {}}}},
 		{"lpos", op{Ints: []int64{1, 0, 0}, Args: [][]byte{absent}}},
