@@ -141,6 +141,9 @@ func fetchOpCall(key string, op []byte) *kvpb.Request {
 }
 
 func TestEveryKindOfRequestStaysWithinTheBudgetAtItsLargest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("copies many GiB, which takes minutes under the race detector")
+	}
 	for kind := request.Unknown + 1; kind < request.NumKinds; kind++ {
 		if len(largestRequests[kind]) == 0 {
 			t.Errorf("add kind %d to largestRequests", kind)
@@ -258,6 +261,9 @@ func largestOps() []opForm {
 }
 
 func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("copies many GiB, which takes minutes under the race detector")
+	}
 	byName := map[string]collection.Op{}
 	for _, form := range largestOps() {
 		for name := range strings.FieldsSeq(form.names) {
