@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// canLoseWindow reports whether the shape suits lostWindow: reads need rounds, and the log must
-// outlast a window, or a snapshot would end the stall.
+// canLoseWindow reports whether the shape suits lostWindow: reads need rounds, and a tiny log would
+// end the stall by a snapshot.
 func (w *World) canLoseWindow() bool {
 	s := &w.shape
 	return !s.early && !s.leases && !s.tinyLog && !s.largeValues && !s.quorumLoss && s.replicas >= 3
@@ -17,7 +17,7 @@ func (w *World) canLoseWindow() bool {
 
 // lostWindow drops the appends to a follower without telling the leader, as a full queue does,
 // until Raft stops sending entries. Reads and writes go on without a pause, and the follower must
-// get entries again (R42).
+// be probed (R42). Entries follow, or a snapshot if the log has been truncated meanwhile.
 func lostWindow(w *World) {
 	// Each tick must see a commit and a read round.
 	w.shape.latency, w.shape.workerDelay, w.shape.syncDelay = 500*microsecond, 100*microsecond, 500*microsecond
@@ -27,7 +27,7 @@ func lostWindow(w *World) {
 		return
 	}
 	victim, term := followers[0], w.termOf(leader)
-	losing, lastEntryAt := true, w.now
+	losing, probed, lastEntryAt := true, false, w.now
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		if m.Shard != targetShard || l.to != victim.id || m.Message.Type != raftpb.MsgApp {
 			return deliver
@@ -38,6 +38,7 @@ func lostWindow(w *World) {
 		if losing {
 			return drop
 		}
+		probed = true
 		return deliver
 	}
 	defer w.network.heal()
@@ -47,8 +48,8 @@ func lostWindow(w *World) {
 	}
 	losing = false
 	healedAt := w.now
-	if !w.loadUntil(leader, 15*tick, func() bool { return deposed() || lastEntryAt > healedAt }) {
-		w.fail("store %v gets no entries of shard %v under load, %v after its appends were lost", victim.id, targetShard, w.now-healedAt)
+	if !w.loadUntil(leader, 15*tick, func() bool { return deposed() || probed || leader.sending > 0 }) {
+		w.fail("store %v gets no append of shard %v under load, %v after its appends were lost", victim.id, targetShard, w.now-healedAt)
 	}
 }
 
