@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/waittest"
@@ -22,7 +23,7 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 	for _, key := range numbered(20) {
 		m.data.Put(key, strings.Repeat("x", 1<<20))
 	}
-	server, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	server, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes, c.RunTime, c.RetryTime = 16<<20, time.Minute, time.Minute })
 	c := redistest.Dial(t, addr)
 	for range 10 {
 		c.Do(slices.Concat([]string{"rpush", "long"}, numbered(20_000))...)
