@@ -8,6 +8,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -58,6 +59,10 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 			}
 			if s.yielded > before {
 				attempt = 0
+			}
+			if isClosedConnection(err) {
+				yield(Record{}, failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed"))
+				return
 			}
 			failed := explain(ctx, err)
 			if !s.mayResume(ctx, failed, attempt) {

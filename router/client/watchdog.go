@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -80,6 +81,11 @@ func explain(ctx context.Context, err error) *Error {
 		return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
 	}
 	return failure(err, kvpb.Reason_REASON_UNSPECIFIED, "the stream broke: %s", status.Convert(err).Message())
+}
+
+// isClosedConnection recognizes gRPC's error for a call after Close, which has no code of its own.
+func isClosedConnection(err error) bool {
+	return status.Code(err) == codes.Canceled && strings.Contains(err.Error(), "client connection is closing")
 }
 
 // resumable reports whether a scan can resume on another router.
