@@ -28,9 +28,11 @@ const (
 	Transactions Level = 6
 	// Collections adds hashes, sets, sorted sets, lists and streams.
 	Collections Level = 7
+	// Namespaces adds Redis's databases and namespaces.
+	Namespaces Level = 8
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Collections
+	Newest = Namespaces
 )
 
 // Of reads a level from a message or a record. A process that reports none

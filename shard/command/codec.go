@@ -37,7 +37,7 @@ import (
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the newest format.
-	Format = 8
+	Format = 9
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
