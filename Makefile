@@ -45,7 +45,7 @@ PREFIX ?= /usr/local
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1, 0.2 and 0.3: their interfaces keep working (docs/internals/compatibility.md).
+# Releases 0.1, 0.2 and 0.3: their interfaces keep working (docs/internals/levels.md).
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)

@@ -1,5 +1,5 @@
 # Three storage nodes, a placement driver and a router on one machine. For more
-# than a trial, run each storage node on a machine of its own. docs/operations/containers.md
+# than a trial, run each storage node on a machine of its own. docs/operations/kubernetes.md
 # shows how to get the authority and the administrator's password.
 #
 # The project is named after this directory, and its volumes after the project: a `name:` here

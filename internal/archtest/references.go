@@ -7,11 +7,8 @@ import (
 )
 
 // Comments name the rules of recovery (R1, R29a, S1) and the pitfalls of etcd-raft
-// (P-4) by number. The numbers stand in docs/internals/recovery.md, those of splits (S4)
-// in docs/internals/split.md, those of feature levels (L1) in docs/internals/levels.md, and those of transactions (T1) in
-// docs/internals/transaction-rules.md. The rules of watches (F1) are in docs/internals/watch.md,
-// those of transactions over shards (X1) in docs/internals/transactions.md. B numbers belong to backups,
-// and C numbers to docs/internals/collections.md.
+// (P-4) by number. The pages under docs/internals state them: recovery.md (R, P), split.md (S),
+// levels.md (L), transactions.md (T, X), watch.md (F), backup.md (B) and collections.md (C).
 var (
 	reference  = regexp.MustCompile(`\b([BCFRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
 	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BCFRLSTX]\d+a?|P-\d+):`)

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// mergedPage is a page of a scan over many shards of this store (docs/internals/scans.md).
+// mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md).
 //
 // The worker of the target shares it with the workers of the other shards. Each admits and confirms
 // its own parts, and pins their views. The last one to finish passes the page to a reader.

@@ -1,4 +1,4 @@
-// Package guard enforces the access policy in a router (docs/operations/permissions.md, docs/operations/quotas.md).
+// Package guard enforces the access policy in a router (docs/operations/security.md).
 //
 // A Guard holds the last policy that the placement driver sent. A listener creates a Caller
 // for each connection or call, and puts it into the context of its requests. The router passes

@@ -1,4 +1,4 @@
-// Package load tells operators who causes load (docs/operations/load.md).
+// Package load tells operators who causes load (docs/operations/console.md).
 //
 // A Recorder samples the requests of one router and keeps its slow ones. Connections lists its
 // clients. The Service reports both to a caller: it removes what the caller may not see, asks the

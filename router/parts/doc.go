@@ -1,5 +1,5 @@
 // Package parts divides the calls that span shards into one part per shard, and divides them
-// again when a shard splits (S20, docs/internals/split-routing.md).
+// again when a shard splits (S20, docs/internals/split.md).
 //
 //	call            type      after a split
 //	batch           Batch     the writes are grouped by the new table, in the same session

@@ -1,5 +1,5 @@
 // Package tracking remembers which clients of a router cache which keys, and finds the keys that
-// they must drop (docs/guides/caching.md).
+// they must drop (docs/guides/pubsub.md).
 //
 // A Table holds the keys of all clients under one lock, and gets every change of the cluster. A
 // Client belongs to one connection. The package knows neither the Redis protocol nor users, and

@@ -8,7 +8,7 @@ image:
   pullSecrets: [] # such as [{name: registry}]
 
 # Fixed when the cluster is created. See docs/guides/guarantees.md#power-failures.
-shards: 16 # initial ones; docs/operations/grow.md shows how to split them
+shards: 16 # initial ones; docs/operations/stores.md shows how to split them
 raft:
   log: memory # or disk
 wal:
