@@ -1,0 +1,90 @@
+// Package keyspace defines the prefixes that keep Redis's databases and namespaces apart.
+//
+// A keyspace is one database of one namespace. The router adds its prefix to each key of a Redis
+// connection, and removes it from each reply. Stores, backups, gRPC and HTTP see the full key:
+//
+//	namespace        database  full key of "cart"
+//	the root         0         cart
+//	the root         3         __db:3__:cart
+//	shop, one shard  3         {__ns:shop__}3:cart
+//	shop, spread     3         __ns:shop__:3:cart
+//
+// The first tag of a key decides its shard, so the braces keep a namespace in one. The prefixes
+// are part of the stored data and must never change.
+//
+// The package is pure: it has no state, and imports only the protocols.
+package keyspace
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Databases is how many databases each namespace has. Their numbers begin with 0.
+const Databases = 16
+
+// Keyspace is one database of a namespace. The zero value is the root's database 0.
+type Keyspace struct {
+	Namespace Namespace
+	DB        int
+}
+
+// Parse splits a full key into its keyspace and the key that a Redis client sees. It fails for a key
+// that is reserved but belongs to no keyspace. The result shares the memory of full.
+func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
+	k.Namespace, _, ok = NamespaceOf(full)
+	if !ok {
+		return Keyspace{}, nil, false
+	}
+	k.DB, key, ok = k.Namespace.Split(full)
+	if !ok {
+		return Keyspace{}, nil, false
+	}
+	return k, key, true
+}
+
+// Prefix returns what precedes each key. It is empty for the root's database 0.
+func (k Keyspace) Prefix() []byte {
+	switch {
+	case !k.Namespace.IsRoot():
+		return append(strconv.AppendInt(k.Namespace.Prefix(), int64(k.DB), 10), numberEnd...)
+	case k.DB == 0:
+		return nil
+	}
+	return append(strconv.AppendInt([]byte(databaseStart), int64(k.DB), 10), databaseEnd...)
+}
+
+// Key returns the full key.
+func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
+
+// Ranges returns the ranges that hold the keys, in key order. The root's database 0 has those
+// between the reserved prefixes, and every other keyspace has one.
+func (k Keyspace) Ranges() []Range {
+	if k == (Keyspace{}) {
+		return without(reservedPrefixes[:]...)
+	}
+	return []Range{withPrefix(k.Prefix())}
+}
+
+// Range is the keys from Start up to, but without, End. An empty bound is open.
+type Range struct{ Start, End []byte }
+
+// Contains reports whether the range has a key.
+func (r Range) Contains(key []byte) bool {
+	return bytes.Compare(r.Start, key) <= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
+}
+
+func withPrefix(prefix []byte) Range { return Range{prefix, kvpb.PrefixEnd(prefix)} }
+
+// without returns all keys but those with the prefixes, which are sorted.
+func without(prefixes ...string) []Range {
+	ranges := make([]Range, len(prefixes)+1)
+	for i, prefix := range prefixes {
+		skipped := withPrefix([]byte(prefix))
+		ranges[i].End = skipped.Start
+		ranges[i+1].Start = skipped.End
+	}
+	return ranges
+}

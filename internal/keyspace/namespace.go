@@ -1,0 +1,129 @@
+package keyspace
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+)
+
+// MaxNameBytes is the length of the longest name of a namespace.
+const MaxNameBytes = 64
+
+// Namespace is what decides the prefixes of a namespace. The zero value is the root.
+type Namespace struct {
+	Name string
+	// Spread lets the keys' own tags decide their shards. Otherwise all keys have one hash.
+	Spread bool
+}
+
+// CheckName returns why a namespace cannot have a name, or nil.
+func CheckName(name string) error {
+	if validName([]byte(name)) {
+		return nil
+	}
+	return fmt.Errorf("%.80q is not a valid name of a namespace: use 1 to %d letters, digits and characters of _.-, and begin with a letter or digit",
+		name, MaxNameBytes)
+}
+
+func validName(name []byte) bool {
+	for i, c := range name {
+		alphanumeric := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+		if !alphanumeric && (i == 0 || c != '_' && c != '.' && c != '-') {
+			return false
+		}
+	}
+	return len(name) > 0 && len(name) <= MaxNameBytes
+}
+
+// NamespaceOf returns the namespace of a full key or channel, and what follows its prefix. It fails
+// if the prefix is reserved for namespaces but names none.
+func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
+	if !InNamespace(full) {
+		return Namespace{}, full, true
+	}
+	n.Spread = hasPrefix(full, spreadStart)
+	start, end := n.marks()
+	name, rest, found := bytes.Cut(full[len(start):], []byte(end))
+	if !found || !validName(name) {
+		return Namespace{}, nil, false
+	}
+	n.Name = string(name)
+	return n, rest, true
+}
+
+// IsRoot reports whether n is the namespace of connections that have no other.
+func (n Namespace) IsRoot() bool { return n.Name == "" }
+
+// OneShard reports whether all keys have one hash, which is that of Prefix.
+func (n Namespace) OneShard() bool { return !n.IsRoot() && !n.Spread }
+
+// Database returns one of the namespace's keyspaces.
+func (n Namespace) Database(db int) Keyspace { return Keyspace{Namespace: n, DB: db} }
+
+// Prefix returns what precedes the keys of all databases, and each channel. It is empty for the root.
+func (n Namespace) Prefix() []byte {
+	if n.IsRoot() {
+		return nil
+	}
+	start, end := n.marks()
+	return slices.Concat([]byte(start), []byte(n.Name), []byte(end))
+}
+
+// Ranges returns the ranges that hold the keys of all databases, in key order. The root has those
+// between the prefixes of namespaces, and every other namespace has one.
+func (n Namespace) Ranges() []Range {
+	if n.IsRoot() {
+		return without(spreadStart, oneShardStart)
+	}
+	return []Range{withPrefix(n.Prefix())}
+}
+
+// Cut removes the namespace's prefix from a full key or channel. It fails for one of another
+// namespace, and does not allocate.
+func (n Namespace) Cut(full []byte) (rest []byte, ok bool) {
+	if n.IsRoot() {
+		return full, !InNamespace(full)
+	}
+	start, end := n.marks()
+	return cutPrefixes(full, start, n.Name, end)
+}
+
+// Split returns the database of a full key, and the key that a Redis client sees. It fails for a key
+// of no database of this namespace, and does not allocate.
+func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
+	rest, ok := n.Cut(full)
+	switch {
+	case !ok:
+		return 0, nil, false
+	case !n.IsRoot():
+		return cutNumber(rest, numberEnd)
+	case !hasPrefix(full, databaseStart):
+		return 0, full, true
+	}
+	db, key, ok = cutNumber(full[len(databaseStart):], databaseEnd)
+	if db == 0 {
+		return 0, nil, false
+	}
+	return db, key, ok
+}
+
+func (n Namespace) marks() (start, end string) {
+	if n.Spread {
+		return spreadStart, spreadEnd
+	}
+	return oneShardStart, oneShardEnd
+}
+
+// cutNumber removes the number of a database, which has no leading zero, and what ends it.
+func cutNumber(b []byte, end string) (db int, rest []byte, ok bool) {
+	digits := 0
+	for digits < min(len(b), 2) && '0' <= b[digits] && b[digits] <= '9' {
+		db = 10*db + int(b[digits]-'0')
+		digits++
+	}
+	rest, ok = cutPrefixes(b[digits:], end)
+	if !ok || digits == 0 || digits > 1 && b[0] == '0' || db >= Databases {
+		return 0, nil, false
+	}
+	return db, rest, true
+}

@@ -1,0 +1,50 @@
+package keyspace
+
+// The parts of the prefixes. A name has neither a colon nor a brace, so no namespace's prefix
+// begins with that of another.
+const (
+	databaseStart, databaseEnd = "__db:", "__:"
+	spreadStart, spreadEnd     = "__ns:", "__:"
+	oneShardStart, oneShardEnd = "{__ns:", "__}"
+	numberEnd                  = ":" // of a database of a namespace
+)
+
+// reservedPrefixes is sorted.
+var reservedPrefixes = [...]string{databaseStart, spreadStart, oneShardStart}
+
+// ReservedRanges returns the keys that the root's database 0 does not have, in key order.
+func ReservedRanges() []Range {
+	ranges := make([]Range, len(reservedPrefixes))
+	for i, prefix := range reservedPrefixes {
+		ranges[i] = withPrefix([]byte(prefix))
+	}
+	return ranges
+}
+
+// Reserved reports whether a full key lies in one of ReservedRanges. It does not allocate.
+func Reserved(full []byte) bool {
+	if len(full) < len(databaseStart) || full[1] != '_' {
+		return false
+	}
+	return hasPrefix(full, databaseStart) || InNamespace(full)
+}
+
+// InNamespace reports whether a full key or channel has a prefix that is reserved for namespaces.
+func InNamespace(full []byte) bool {
+	return hasPrefix(full, spreadStart) || hasPrefix(full, oneShardStart)
+}
+
+func hasPrefix(b []byte, prefix string) bool {
+	return len(b) >= len(prefix) && string(b[:len(prefix)]) == prefix
+}
+
+// cutPrefixes removes the concatenation of some prefixes.
+func cutPrefixes(b []byte, prefixes ...string) (rest []byte, ok bool) {
+	for _, prefix := range prefixes {
+		if !hasPrefix(b, prefix) {
+			return nil, false
+		}
+		b = b[len(prefix):]
+	}
+	return b, true
+}
