@@ -81,6 +81,7 @@ type Client struct {
 	next    atomic.Uint64    // spreads calls over the routers
 	warned  sync.Map         // the warnings that were logged
 	hotKeys hotKeys          // of Transact
+	closed  atomic.Bool
 }
 
 // maxRouters bounds the connections of one client.
@@ -183,6 +184,7 @@ func (c *Client) reach(ctx context.Context) (*endpoint, error) {
 
 // Close closes all connections. Calls in flight fail.
 func (c *Client) Close() error {
+	c.closed.Store(true)
 	for _, e := range c.routers {
 		e.close()
 	}

@@ -425,7 +425,17 @@ func TestOpenReportsTheCause(t *testing.T) {
 func TestAClosedClientRefuses(t *testing.T) {
 	c := open(t, client.Options{}, start(t, newData()))
 	_ = c.Close()
-	if _, err := c.Put(context.Background(), []byte("k"), nil); !errors.Is(err, client.ErrRefused) {
-		t.Error(err)
+	errs := map[string]error{}
+	_, errs["Put"] = c.Put(t.Context(), []byte("k"), nil)
+	_, errs["DeletePrefix"] = c.DeletePrefix(t.Context(), []byte("k"), nil)
+	errs["ReleaseCut"] = c.ReleaseCut(t.Context(), []byte("token"))
+	errs["Scan"] = nil
+	for _, err := range c.Scan(t.Context(), client.Range{}) {
+		errs["Scan"] = err
+	}
+	for call, err := range errs {
+		if !errors.Is(err, client.ErrRefused) {
+			t.Errorf("%s: %v, want a refusal", call, err)
+		}
 	}
 }

@@ -55,6 +55,9 @@ func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 func (c *Client) callUnary(ctx context.Context, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	p := c.watchdog()
 	for attempt := 0; ; attempt++ {
+		if c.closed.Load() {
+			return closedClient()
+		}
 		watched, router, end := p.begin(ctx)
 		err := call(watched, router)
 		if err != nil {

@@ -61,6 +61,9 @@ func (c *Client) deleteRange(ctx context.Context, request *kvpb.DeleteRangeReque
 	d := &deletion{watchdog: c.watchdog(), progress: progress, request: request}
 	calls := session.New(rand.Uint64())
 	for attempt := 0; ; attempt++ {
+		if c.closed.Load() {
+			return d.deleted, d.finalError(closedClient())
+		}
 		before := d.since
 		call := calls.Begin()
 		d.request.Session = call.Stamp()

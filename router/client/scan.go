@@ -8,7 +8,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -52,6 +51,10 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 			s.request.Stale = staleBy(r.StaleBy)
 		}
 		for attempt := 0; ; attempt++ {
+			if c.closed.Load() {
+				yield(Record{}, closedClient())
+				return
+			}
 			before := s.yielded
 			err := s.run(ctx, yield)
 			if err == nil {
@@ -59,10 +62,6 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 			}
 			if s.yielded > before {
 				attempt = 0
-			}
-			if isClosedConnection(err) {
-				yield(Record{}, failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed"))
-				return
 			}
 			failed := explain(ctx, err)
 			if !s.mayResume(ctx, failed, attempt) {

@@ -19,7 +19,7 @@ func explainWatch(ctx context.Context, err error) *Error {
 	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
 		return explain(ctx, err)
 	case errors.Is(err, callstream.ErrClosed):
-		return failure(err, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
+		return closedClient()
 	case code == codes.Unimplemented:
 		return failure(err, kvpb.Reason_REASON_UNIMPLEMENTED, "the router does not know watches: upgrade it")
 	case code == codes.Unauthenticated, code == codes.PermissionDenied:

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -83,9 +82,9 @@ func explain(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_UNSPECIFIED, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// isClosedConnection recognizes gRPC's error for a call after Close, which has no code of its own.
-func isClosedConnection(err error) bool {
-	return status.Code(err) == codes.Canceled && strings.Contains(err.Error(), "client connection is closing")
+// closedClient refuses an attempt after Close. gRPC's own error would look like an unknown outcome.
+func closedClient() *Error {
+	return failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
 }
 
 // resumable reports whether a scan can resume on another router.
