@@ -1234,7 +1234,7 @@ type PutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False if the condition did not hold; then nothing changed.
 	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The version written.
+	// The version written. It can be 0 in a transaction over shards, as after a retry.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The record before the call: if asked for, or if the condition did not
 	// hold. Absent if there was none.
@@ -7985,17 +7985,17 @@ func (x *PinGetRequest) GetGet() *GetRequest {
 }
 
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
-// unchanged.
+// unchanged, except after CLOCK_SKEW if all attempts were refused: then it renews first_sent_ms.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Random, drawn once by each client.
+	// Random, drawn once by each client. Zero means no session.
 	Client uint64 `protobuf:"fixed64,1,opt,name=client,proto3" json:"client,omitempty"`
 	// Starts at 1; unique for each write.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Every lower sequence has been answered or will not be retried.
 	AnsweredBelow uint64 `protobuf:"varint,3,opt,name=answered_below,json=answeredBelow,proto3" json:"answered_below,omitempty"`
-	// The time of the first attempt, since 1970. If it is far from the store's time, the store
-	// refuses with CLOCK_SKEW and reports its own.
+	// The time of the first attempt, since 1970. If it is over 1 s ahead of the store's time or over
+	// 5 minutes behind, the store refuses with CLOCK_SKEW and reports its own.
 	FirstSentMs   uint64 `protobuf:"varint,4,opt,name=first_sent_ms,json=firstSentMs,proto3" json:"first_sent_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8120,6 +8120,9 @@ type Request struct {
 	Target *Target `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// What is left of the caller's deadline; 0 means none.
 	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Clients may send get, put, delete, increment, increment_float, append, set_range, expire,
+	// batch_write and txn. The others pass only between routers and stores.
+	//
 	// Types that are valid to be assigned to Call:
 	//
 	//	*Request_Get
@@ -8154,7 +8157,10 @@ type Request struct {
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
 	// Set by routers, ignored from clients: the largest value that a get may return, in bytes. Of
 	// a larger one only the length is returned. 0 means no limit.
-	LongestValue  uint32 `protobuf:"varint,16,opt,name=longest_value,json=longestValue,proto3" json:"longest_value,omitempty"`
+	LongestValue uint32 `protobuf:"varint,16,opt,name=longest_value,json=longestValue,proto3" json:"longest_value,omitempty"`
+	// The W3C traceparent of the client's span, only if that is sampled. Calls other than Stream send
+	// it as the metadata "traceparent". An invalid one is ignored.
+	Traceparent   string `protobuf:"bytes,60,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8472,6 +8478,13 @@ func (x *Request) GetLongestValue() uint32 {
 		return x.LongestValue
 	}
 	return 0
+}
+
+func (x *Request) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 type isRequest_Call interface {
@@ -9492,6 +9505,104 @@ func (x *ErrorDetail) GetResultNotKept() bool {
 	return false
 }
 
+// ErrorTrailer decodes the trailer grpc-status-details-bin, a google.rpc.Status, for libraries that do not.
+type ErrorTrailer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Details       []*PackedError         `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErrorTrailer) Reset() {
+	*x = ErrorTrailer{}
+	mi := &file_kvpb_kv_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErrorTrailer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErrorTrailer) ProtoMessage() {}
+
+func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
+func (*ErrorTrailer) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *ErrorTrailer) GetDetails() []*PackedError {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+// PackedError is a google.protobuf.Any. It holds an error if type_url ends with "/miruvor.kv.v1.ErrorDetail".
+type PackedError struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TypeUrl       string                 `protobuf:"bytes,1,opt,name=type_url,json=typeUrl,proto3" json:"type_url,omitempty"`
+	Value         *ErrorDetail           `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PackedError) Reset() {
+	*x = PackedError{}
+	mi := &file_kvpb_kv_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PackedError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PackedError) ProtoMessage() {}
+
+func (x *PackedError) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
+func (*PackedError) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *PackedError) GetTypeUrl() string {
+	if x != nil {
+		return x.TypeUrl
+	}
+	return ""
+}
+
+func (x *PackedError) GetValue() *ErrorDetail {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Successor is the route to a shard that has replaced a part of another one.
 type Successor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9505,7 +9616,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9517,7 +9628,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9530,7 +9641,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -10115,7 +10226,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xb2\x0e\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xd4\x0e\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -10157,7 +10268,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x127\n" +
 	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
-	"\rlongest_value\x18\x10 \x01(\rR\flongestValueB\x06\n" +
+	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
+	"\vtraceparent\x18< \x01(\tR\vtraceparentB\x06\n" +
 	"\x04call\"\xa4\x0e\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
@@ -10231,7 +10343,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04lock\x18\f \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\x12\x1d\n" +
 	"\n" +
 	"wrong_type\x18\r \x01(\bR\twrongType\x12&\n" +
-	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\"\xae\x01\n" +
+	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\"D\n" +
+	"\fErrorTrailer\x124\n" +
+	"\adetails\x18\x03 \x03(\v2\x1a.miruvor.kv.v1.PackedErrorR\adetails\"Z\n" +
+	"\vPackedError\x12\x19\n" +
+	"\btype_url\x18\x01 \x01(\tR\atypeUrl\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x05value\"\xae\x01\n" +
 	"\tSuccessor\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12,\n" +
@@ -10358,7 +10475,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -10476,10 +10593,12 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*Responses)(nil),              // 113: miruvor.kv.v1.Responses
 	(*LeaderHint)(nil),             // 114: miruvor.kv.v1.LeaderHint
 	(*ErrorDetail)(nil),            // 115: miruvor.kv.v1.ErrorDetail
-	(*Successor)(nil),              // 116: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 117: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 118: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 119: miruvor.meta.v1.Peer
+	(*ErrorTrailer)(nil),           // 116: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 117: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 118: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 119: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 120: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 121: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -10592,15 +10711,15 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	3,   // 107: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 108: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	94,  // 109: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	117, // 110: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	119, // 110: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	94,  // 111: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	78,  // 112: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
 	103, // 113: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	117, // 114: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	119, // 114: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	4,   // 115: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
 	82,  // 116: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
 	11,  // 117: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	118, // 118: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	120, // 118: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
 	109, // 119: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
 	11,  // 120: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
 	13,  // 121: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
@@ -10663,63 +10782,65 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	5,   // 178: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
 	6,   // 179: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
 	114, // 180: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	118, // 181: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	116, // 182: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	120, // 181: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	118, // 182: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
 	58,  // 183: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	117, // 184: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	118, // 185: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	119, // 186: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	11,  // 187: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	13,  // 188: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	15,  // 189: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	17,  // 190: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	19,  // 191: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 192: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	23,  // 193: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	25,  // 194: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	27,  // 195: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	34,  // 196: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	38,  // 197: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	78,  // 198: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	80,  // 199: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	87,  // 200: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	89,  // 201: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	97,  // 202: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	99,  // 203: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	100, // 204: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	66,  // 205: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	68,  // 206: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	70,  // 207: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	112, // 208: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	112, // 209: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	12,  // 210: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	14,  // 211: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	16,  // 212: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	18,  // 213: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	20,  // 214: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 215: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	24,  // 216: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	26,  // 217: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	28,  // 218: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	35,  // 219: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	40,  // 220: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	79,  // 221: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	81,  // 222: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	88,  // 223: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	91,  // 224: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	98,  // 225: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	79,  // 226: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	101, // 227: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	67,  // 228: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	69,  // 229: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	71,  // 230: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	113, // 231: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	113, // 232: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	210, // [210:233] is the sub-list for method output_type
-	187, // [187:210] is the sub-list for method input_type
-	187, // [187:187] is the sub-list for extension type_name
-	187, // [187:187] is the sub-list for extension extendee
-	0,   // [0:187] is the sub-list for field type_name
+	117, // 184: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	115, // 185: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	119, // 186: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	120, // 187: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	121, // 188: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	11,  // 189: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	13,  // 190: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	15,  // 191: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	17,  // 192: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	19,  // 193: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 194: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	23,  // 195: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	25,  // 196: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	27,  // 197: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	34,  // 198: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	38,  // 199: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	78,  // 200: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	80,  // 201: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	87,  // 202: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	89,  // 203: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	97,  // 204: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	99,  // 205: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	100, // 206: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	66,  // 207: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	68,  // 208: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	70,  // 209: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	112, // 210: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	112, // 211: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	12,  // 212: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	14,  // 213: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	16,  // 214: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	18,  // 215: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	20,  // 216: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 217: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	24,  // 218: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	26,  // 219: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	28,  // 220: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	35,  // 221: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	40,  // 222: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	79,  // 223: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	81,  // 224: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	88,  // 225: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	91,  // 226: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	98,  // 227: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	79,  // 228: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	101, // 229: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	67,  // 230: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	69,  // 231: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	71,  // 232: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	113, // 233: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	113, // 234: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	212, // [212:235] is the sub-list for method output_type
+	189, // [189:212] is the sub-list for method input_type
+	189, // [189:189] is the sub-list for extension type_name
+	189, // [189:189] is the sub-list for extension extendee
+	0,   // [0:189] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -10842,7 +10963,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   110,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -94,8 +94,8 @@ type KVClient interface {
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error)
-	// Carries many requests per message, answered by ID in any order. It serves all calls except
-	// those internal to routers and stores.
+	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
+	// one key, BatchWrite and Txn.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
 }
 
@@ -418,8 +418,8 @@ type KVServer interface {
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error)
-	// Carries many requests per message, answered by ID in any order. It serves all calls except
-	// those internal to routers and stores.
+	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
+	// one key, BatchWrite and Txn.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
 	mustEmbedUnimplementedKVServer()
 }
