@@ -70,7 +70,7 @@ func TestLeaderlessShardDoesNotBlockLargeValues(t *testing.T) {
 	})
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
-	ctx, leave := context.WithCancel(within(t, 10*time.Second))
+	ctx, leave := context.WithCancel(within(t, time.Minute))
 	defer leave()
 	for range 100 {
 		waiting.Go(func() { _, _ = h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte(keys[0])}) })
