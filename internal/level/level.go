@@ -30,6 +30,8 @@ const (
 	Collections Level = 7
 	// Namespaces adds Redis's databases and namespaces.
 	Namespaces Level = 8
+	// Deltas adds the hold on the history, and the edits of large collections in it, for continuous backups.
+	Deltas Level = 8
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Namespaces

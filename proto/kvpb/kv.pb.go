@@ -844,7 +844,12 @@ type Record struct {
 	// A collection has no value here, except in a scan with with_pieces.
 	Type ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
 	// For routers, with with_sizes: the bytes of the key and its value. Zero if a collection has nodes.
-	Size          uint64 `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
+	// In CutChanges and in the deltas of a backup: the key is absent.
+	Deleted bool `protobuf:"varint,21,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// In the deltas of a backup, with the first piece of a collection: the pieces hold only the elements
+	// that this edit inserts. Its key is left out.
+	Edit          *CollectionEdit `protobuf:"bytes,22,opt,name=edit,proto3" json:"edit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -926,6 +931,20 @@ func (x *Record) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Record) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *Record) GetEdit() *CollectionEdit {
+	if x != nil {
+		return x.Edit
+	}
+	return nil
 }
 
 type GetRequest struct {
@@ -5204,8 +5223,11 @@ type DumpRequest struct {
 	// Where the piece begins: zero, and then the offset of the previous piece plus its elements.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Read the key as it was at this cut. Not together with stale.
-	CutToken      []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
-	Stale         *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
+	CutToken []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
+	Stale    *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
+	// With cut_token, from feature level 8: how many elements to return, then how many to leave out,
+	// and so on in turns. The piece is the last if it has all of them. At most 4,096 numbers.
+	Stretches     []uint64 `protobuf:"varint,5,rep,packed,name=stretches,proto3" json:"stretches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5264,6 +5286,13 @@ func (x *DumpRequest) GetCutToken() []byte {
 func (x *DumpRequest) GetStale() *Stale {
 	if x != nil {
 		return x.Stale
+	}
+	return nil
+}
+
+func (x *DumpRequest) GetStretches() []uint64 {
+	if x != nil {
+		return x.Stretches
 	}
 	return nil
 }
@@ -6468,7 +6497,10 @@ type ScanPageResponse struct {
 	// this it is that of the target alone.
 	Merged bool `protobuf:"varint,4,opt,name=merged,proto3" json:"merged,omitempty"`
 	// The shards that must be asked singly. The target may be one of them.
-	LeftOut       []uint64 `protobuf:"varint,5,rep,packed,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	LeftOut []uint64 `protobuf:"varint,5,rep,packed,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// With changed_after: as in CutChangesResponse.
+	Edits         []*CollectionEdit `protobuf:"bytes,30,rep,name=edits,proto3" json:"edits,omitempty"`
+	Reached       *FeedPosition     `protobuf:"bytes,31,opt,name=reached,proto3" json:"reached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6534,6 +6566,20 @@ func (x *ScanPageResponse) GetMerged() bool {
 func (x *ScanPageResponse) GetLeftOut() []uint64 {
 	if x != nil {
 		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *ScanPageResponse) GetEdits() []*CollectionEdit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *ScanPageResponse) GetReached() *FeedPosition {
+	if x != nil {
+		return x.Reached
 	}
 	return nil
 }
@@ -7379,7 +7425,9 @@ func (x *FeedPageResponse) GetHint() uint64 {
 }
 
 type CreateCutRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Have the shards record their changes, and keep them for CutChanges at a later cut. Needs feature level 8.
+	HoldHistory   bool `protobuf:"varint,1,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7414,6 +7462,13 @@ func (*CreateCutRequest) Descriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
+func (x *CreateCutRequest) GetHoldHistory() bool {
+	if x != nil {
+		return x.HoldHistory
+	}
+	return false
+}
+
 type CreateCutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names the cut. It grants no rights.
@@ -7421,7 +7476,9 @@ type CreateCutResponse struct {
 	// The moment, by the router's clock, since 1970.
 	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// The longest time for which a shard held writes back in the successful attempt.
-	PauseMs       uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	// With hold_history. They ascend, and together have every hash.
+	Positions     []*CutPosition `protobuf:"bytes,4,rep,name=positions,proto3" json:"positions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7477,6 +7534,254 @@ func (x *CreateCutResponse) GetPauseMs() uint32 {
 	return 0
 }
 
+func (x *CreateCutResponse) GetPositions() []*CutPosition {
+	if x != nil {
+		return x.Positions
+	}
+	return nil
+}
+
+// CutPosition says how far the history of a range of hashes had got at a cut.
+type CutPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Range         *metapb.HashRange      `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
+	Position      *FeedPosition          `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutPosition) Reset() {
+	*x = CutPosition{}
+	mi := &file_kvpb_kv_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutPosition) ProtoMessage() {}
+
+func (x *CutPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
+func (*CutPosition) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *CutPosition) GetRange() *metapb.HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *CutPosition) GetPosition() *FeedPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type CutChangesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// A position of an earlier cut, or that which the previous page has reached. Its range must lie
+	// within that of one position of this cut.
+	After         *CutPosition `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutChangesRequest) Reset() {
+	*x = CutChangesRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutChangesRequest) ProtoMessage() {}
+
+func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
+func (*CutChangesRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *CutChangesRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *CutChangesRequest) GetAfter() *CutPosition {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type CutChangesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Keys as they are at the cut, in no order. A key may be on several pages. The value of a collection
+	// is its only piece as backups encode it, or is empty if the collection needs Dump.
+	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// What has become of the elements of large collections. An edit may precede the page with its record.
+	Edits []*CollectionEdit `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
+	// Absent on the last page.
+	Reached       *FeedPosition `protobuf:"bytes,3,opt,name=reached,proto3" json:"reached,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutChangesResponse) Reset() {
+	*x = CutChangesResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutChangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutChangesResponse) ProtoMessage() {}
+
+func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
+func (*CutChangesResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *CutChangesResponse) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *CutChangesResponse) GetEdits() []*CollectionEdit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *CutChangesResponse) GetReached() *FeedPosition {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+// CollectionEdit says which elements of a collection have stayed from one of its versions to another.
+type CollectionEdit struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Key         []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	FromVersion uint64                 `protobuf:"varint,2,opt,name=from_version,json=fromVersion,proto3" json:"from_version,omitempty"`
+	ToVersion   uint64                 `protobuf:"varint,3,opt,name=to_version,json=toVersion,proto3" json:"to_version,omitempty"`
+	// As package shard/collection/edit encodes them.
+	Runs          []byte `protobuf:"bytes,4,opt,name=runs,proto3" json:"runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectionEdit) Reset() {
+	*x = CollectionEdit{}
+	mi := &file_kvpb_kv_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectionEdit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectionEdit) ProtoMessage() {}
+
+func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
+func (*CollectionEdit) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *CollectionEdit) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *CollectionEdit) GetFromVersion() uint64 {
+	if x != nil {
+		return x.FromVersion
+	}
+	return 0
+}
+
+func (x *CollectionEdit) GetToVersion() uint64 {
+	if x != nil {
+		return x.ToVersion
+	}
+	return 0
+}
+
+func (x *CollectionEdit) GetRuns() []byte {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
 // ScanCutRequest is no field of ScanRequest, because older routers would ignore that.
 type ScanCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7489,7 +7794,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7501,7 +7806,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7514,7 +7819,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -7540,7 +7845,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7552,7 +7857,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7565,7 +7870,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -7583,7 +7888,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7595,7 +7900,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7608,7 +7913,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 // CutToken is the content of a cut's token, which is opaque to clients.
@@ -7624,7 +7929,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7636,7 +7941,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7649,7 +7954,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -7687,7 +7992,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7699,7 +8004,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7712,7 +8017,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -7746,15 +8051,17 @@ func (x *CutPin) GetIndex() uint64 {
 type CutStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Random, drawn for each attempt.
-	Cut           uint64  `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
-	Step          CutStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.CutStep" json:"step,omitempty"`
+	Cut  uint64  `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
+	Step CutStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.CutStep" json:"step,omitempty"`
+	// Of a drain: as in CreateCutRequest.
+	HoldHistory   bool `protobuf:"varint,3,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7766,7 +8073,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7779,7 +8086,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -7796,6 +8103,13 @@ func (x *CutStepRequest) GetStep() CutStep {
 	return CutStep_CUT_STEP_UNSPECIFIED
 }
 
+func (x *CutStepRequest) GetHoldHistory() bool {
+	if x != nil {
+		return x.HoldHistory
+	}
+	return false
+}
+
 type CutStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The store that answers.
@@ -7803,14 +8117,16 @@ type CutStepResponse struct {
 	// Of a pin: the last log entry in the snapshot.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Of a confirmation: for how long writes were held back.
-	PauseMs       uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	// Of a pin, if its drain had hold_history.
+	Position      *FeedPosition `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +8138,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +8151,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -7859,20 +8175,29 @@ func (x *CutStepResponse) GetPauseMs() uint32 {
 	return 0
 }
 
+func (x *CutStepResponse) GetPosition() *FeedPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 // PinPageRequest asks a store for a page of the snapshot that it took of a shard for a cut.
 type PinPageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Cut   uint64                 `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
 	// As in the response to the pin.
-	Index         uint64           `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	Page          *ScanPageRequest `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
+	Index uint64           `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Page  *ScanPageRequest `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
+	// Instead of page, from feature level 8: as in CutChangesRequest.
+	ChangedAfter  *CutPosition `protobuf:"bytes,4,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7884,7 +8209,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7897,7 +8222,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -7921,6 +8246,13 @@ func (x *PinPageRequest) GetPage() *ScanPageRequest {
 	return nil
 }
 
+func (x *PinPageRequest) GetChangedAfter() *CutPosition {
+	if x != nil {
+		return x.ChangedAfter
+	}
+	return nil
+}
+
 // PinGetRequest is a get from the snapshot that a store took of a shard for a cut.
 type PinGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7935,7 +8267,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7947,7 +8279,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7960,7 +8292,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -8003,7 +8335,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8347,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8360,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -8070,7 +8402,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8082,7 +8414,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8095,7 +8427,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -8167,7 +8499,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8179,7 +8511,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8192,7 +8524,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Request) GetId() uint64 {
@@ -8703,7 +9035,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8715,7 +9047,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8728,7 +9060,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Response) GetId() uint64 {
@@ -9199,7 +9531,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9211,7 +9543,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9224,7 +9556,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -9243,7 +9575,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9255,7 +9587,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9268,7 +9600,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -9292,7 +9624,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9304,7 +9636,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9317,7 +9649,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -9379,7 +9711,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9391,7 +9723,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9404,7 +9736,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -9515,7 +9847,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9527,7 +9859,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9540,7 +9872,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -9561,7 +9893,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9573,7 +9905,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9586,7 +9918,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -9616,7 +9948,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9628,7 +9960,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9641,7 +9973,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -9691,7 +10023,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x02is\"%\n" +
 	"\x05Stale\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\xce\x01\n" +
+	"max_age_ms\x18\x01 \x01(\rR\bmaxAgeMs\"\x9b\x02\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -9699,7 +10031,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\texpiry_ms\x18\x04 \x01(\x04R\bexpiryMs\x12#\n" +
 	"\rvalue_omitted\x18\x05 \x01(\bR\fvalueOmitted\x12,\n" +
 	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x12\n" +
-	"\x04size\x18\x14 \x01(\x04R\x04size\"\xd7\x01\n" +
+	"\x04size\x18\x14 \x01(\x04R\x04size\x12\x18\n" +
+	"\adeleted\x18\x15 \x01(\bR\adeleted\x121\n" +
+	"\x04edit\x18\x16 \x01(\v2\x1d.miruvor.kv.v1.CollectionEditR\x04edit\"\xd7\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
@@ -10019,12 +10353,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\belements\x18\x03 \x03(\v2\x16.miruvor.kv.v1.ElementR\belements\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\bR\x04last\"\x1f\n" +
 	"\aElement\x12\x14\n" +
-	"\x05words\x18\x01 \x03(\fR\x05words\"\x80\x01\n" +
+	"\x05words\x18\x01 \x03(\fR\x05words\"\x9e\x01\n" +
 	"\vDumpRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
 	"\tcut_token\x18\x03 \x01(\fR\bcutToken\x12*\n" +
-	"\x05stale\x18\x04 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\"q\n" +
+	"\x05stale\x18\x04 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1c\n" +
+	"\tstretches\x18\x05 \x03(\x04R\tstretches\"q\n" +
 	"\fDumpResponse\x12*\n" +
 	"\x05piece\x18\x01 \x01(\v2\x14.miruvor.kv.v1.PieceR\x05piece\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
@@ -10113,13 +10448,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aTargets\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
 	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +
-	"\bversions\x18\x03 \x03(\x04R\bversions\"\x9e\x01\n" +
+	"\bversions\x18\x03 \x03(\x04R\bversions\"\x8a\x02\n" +
 	"\x10ScanPageResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\fR\x04last\x12\x16\n" +
 	"\x06merged\x18\x04 \x01(\bR\x06merged\x12\x19\n" +
-	"\bleft_out\x18\x05 \x03(\x04R\aleftOut\"Q\n" +
+	"\bleft_out\x18\x05 \x03(\x04R\aleftOut\x123\n" +
+	"\x05edits\x18\x1e \x03(\v2\x1d.miruvor.kv.v1.CollectionEditR\x05edits\x125\n" +
+	"\areached\x18\x1f \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\"Q\n" +
 	"\x11DeletePageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -10183,12 +10520,30 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\x04R\x04hint\"\x12\n" +
-	"\x10CreateCutRequest\"]\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\"5\n" +
+	"\x10CreateCutRequest\x12!\n" +
+	"\fhold_history\x18\x01 \x01(\bR\vholdHistory\"\x97\x01\n" +
 	"\x11CreateCutResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\x12\x19\n" +
-	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"V\n" +
+	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\x128\n" +
+	"\tpositions\x18\x04 \x03(\v2\x1a.miruvor.kv.v1.CutPositionR\tpositions\"x\n" +
+	"\vCutPosition\x120\n" +
+	"\x05range\x18\x01 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x127\n" +
+	"\bposition\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\"[\n" +
+	"\x11CutChangesRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x120\n" +
+	"\x05after\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.CutPositionR\x05after\"\xb1\x01\n" +
+	"\x12CutChangesResponse\x12/\n" +
+	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x123\n" +
+	"\x05edits\x18\x02 \x03(\v2\x1d.miruvor.kv.v1.CollectionEditR\x05edits\x125\n" +
+	"\areached\x18\x03 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\"x\n" +
+	"\x0eCollectionEdit\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12!\n" +
+	"\ffrom_version\x18\x02 \x01(\x04R\vfromVersion\x12\x1d\n" +
+	"\n" +
+	"to_version\x18\x03 \x01(\x04R\ttoVersion\x12\x12\n" +
+	"\x04runs\x18\x04 \x01(\fR\x04runs\"V\n" +
 	"\x0eScanCutRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12.\n" +
 	"\x04scan\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ScanRequestR\x04scan\")\n" +
@@ -10203,18 +10558,21 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"N\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"q\n" +
 	"\x0eCutStepRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12*\n" +
-	"\x04step\x18\x02 \x01(\x0e2\x16.miruvor.kv.v1.CutStepR\x04step\"X\n" +
+	"\x04step\x18\x02 \x01(\x0e2\x16.miruvor.kv.v1.CutStepR\x04step\x12!\n" +
+	"\fhold_history\x18\x03 \x01(\bR\vholdHistory\"\x91\x01\n" +
 	"\x0fCutStepResponse\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x19\n" +
-	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\"l\n" +
+	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\x127\n" +
+	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\"\xad\x01\n" +
 	"\x0ePinPageRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
-	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\"d\n" +
+	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\x12?\n" +
+	"\rchanged_after\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.CutPositionR\fchangedAfter\"d\n" +
 	"\rPinGetRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
@@ -10433,7 +10791,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xdd\f\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xb0\r\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -10453,6 +10811,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\aWatches\x12\x1d.miruvor.kv.v1.WatchesRequest\x1a\x1e.miruvor.kv.v1.WatchesResponse(\x010\x01\x12N\n" +
 	"\tCreateCut\x12\x1f.miruvor.kv.v1.CreateCutRequest\x1a .miruvor.kv.v1.CreateCutResponse\x12G\n" +
 	"\aScanCut\x12\x1d.miruvor.kv.v1.ScanCutRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12Q\n" +
+	"\n" +
+	"CutChanges\x12 .miruvor.kv.v1.CutChangesRequest\x1a!.miruvor.kv.v1.CutChangesResponse\x12Q\n" +
 	"\n" +
 	"ReleaseCut\x12 .miruvor.kv.v1.ReleaseCutRequest\x1a!.miruvor.kv.v1.ReleaseCutResponse\x12?\n" +
 	"\x04Dump\x12\x1a.miruvor.kv.v1.DumpRequest\x1a\x1b.miruvor.kv.v1.DumpResponse\x12?\n" +
@@ -10475,7 +10835,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -10576,271 +10936,289 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*FeedPageResponse)(nil),       // 96: miruvor.kv.v1.FeedPageResponse
 	(*CreateCutRequest)(nil),       // 97: miruvor.kv.v1.CreateCutRequest
 	(*CreateCutResponse)(nil),      // 98: miruvor.kv.v1.CreateCutResponse
-	(*ScanCutRequest)(nil),         // 99: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 100: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 101: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 102: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 103: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 104: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 105: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 106: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 107: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 108: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 109: miruvor.kv.v1.Target
-	(*Request)(nil),                // 110: miruvor.kv.v1.Request
-	(*Response)(nil),               // 111: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 112: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 113: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 114: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 115: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 116: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 117: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 118: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 119: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 120: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 121: miruvor.meta.v1.Peer
+	(*CutPosition)(nil),            // 99: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),      // 100: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),     // 101: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),         // 102: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),         // 103: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 104: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 105: miruvor.kv.v1.ReleaseCutResponse
+	(*CutToken)(nil),               // 106: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 107: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 108: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 109: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 110: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 111: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 112: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 113: miruvor.kv.v1.Target
+	(*Request)(nil),                // 114: miruvor.kv.v1.Request
+	(*Response)(nil),               // 115: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 116: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 117: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 118: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 119: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 120: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 121: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 122: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 123: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 124: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 125: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	9,   // 1: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	0,   // 2: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	7,   // 3: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 4: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 5: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 6: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 7: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 8: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 9: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 10: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 11: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 12: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 13: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 14: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 15: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 16: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	1,   // 17: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	7,   // 18: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 19: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 20: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	29,  // 21: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	12,  // 22: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	115, // 23: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	7,   // 24: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 25: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 26: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	13,  // 27: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 28: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 29: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	19,  // 30: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 31: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 32: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 33: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	30,  // 34: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	115, // 35: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 36: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 37: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 38: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	20,  // 39: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 40: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 41: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 42: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	31,  // 43: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	32,  // 44: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	33,  // 45: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	7,   // 46: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 47: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	32,  // 48: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	36,  // 49: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	37,  // 50: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	37,  // 51: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	115, // 52: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 53: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	33,  // 54: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	39,  // 55: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	38,  // 56: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	40,  // 57: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	38,  // 58: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	10,  // 59: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	45,  // 60: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	45,  // 61: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	43,  // 62: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	44,  // 63: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	46,  // 64: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	46,  // 65: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	43,  // 66: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	44,  // 67: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	49,  // 68: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	49,  // 69: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	43,  // 70: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	108, // 71: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	53,  // 72: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	58,  // 73: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	46,  // 74: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	43,  // 75: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 76: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 77: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	12,  // 78: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	63,  // 79: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	43,  // 80: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 81: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	65,  // 82: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	9,   // 83: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	64,  // 84: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	64,  // 85: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	8,   // 86: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	7,   // 87: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	68,  // 88: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	72,  // 89: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	69,  // 90: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	115, // 91: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 92: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	75,  // 93: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	9,   // 94: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	10,  // 95: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	108, // 96: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	9,   // 97: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	83,  // 98: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	10,  // 99: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	93,  // 100: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	90,  // 101: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	87,  // 102: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	92,  // 103: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	88,  // 104: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	115, // 105: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 106: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 107: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 108: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	94,  // 109: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	119, // 110: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	94,  // 111: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	78,  // 112: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	103, // 113: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	119, // 114: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	4,   // 115: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	82,  // 116: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	11,  // 117: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	120, // 118: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	109, // 119: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	11,  // 120: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	13,  // 121: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 122: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 123: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	82,  // 124: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	19,  // 125: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 126: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 127: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 128: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	34,  // 129: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	85,  // 130: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	30,  // 131: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	38,  // 132: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	95,  // 133: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	41,  // 134: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	47,  // 135: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	50,  // 136: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	54,  // 137: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	51,  // 138: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	56,  // 139: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	59,  // 140: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	61,  // 141: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	73,  // 142: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	76,  // 143: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	104, // 144: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	106, // 145: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	107, // 146: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	108, // 147: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	115, // 148: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 149: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	14,  // 150: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 151: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 152: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	84,  // 153: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	20,  // 154: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 155: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 156: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 157: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	35,  // 158: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	86,  // 159: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	31,  // 160: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	40,  // 161: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	96,  // 162: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	42,  // 163: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	48,  // 164: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	52,  // 165: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	55,  // 166: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	52,  // 167: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 168: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	60,  // 169: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	62,  // 170: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	74,  // 171: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	77,  // 172: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	105, // 173: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	84,  // 174: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	12,  // 175: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	110, // 176: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	111, // 177: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	5,   // 178: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	6,   // 179: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	114, // 180: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	120, // 181: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	118, // 182: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	58,  // 183: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	117, // 184: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	115, // 185: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	119, // 186: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	120, // 187: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	121, // 188: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	11,  // 189: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	13,  // 190: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	15,  // 191: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	17,  // 192: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	19,  // 193: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 194: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	23,  // 195: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	25,  // 196: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	27,  // 197: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	34,  // 198: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	38,  // 199: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	78,  // 200: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	80,  // 201: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	87,  // 202: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	89,  // 203: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	97,  // 204: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	99,  // 205: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	100, // 206: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	66,  // 207: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	68,  // 208: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	70,  // 209: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	112, // 210: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	112, // 211: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	12,  // 212: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	14,  // 213: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	16,  // 214: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	18,  // 215: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	20,  // 216: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 217: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	24,  // 218: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	26,  // 219: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	28,  // 220: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	35,  // 221: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	40,  // 222: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	79,  // 223: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	81,  // 224: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	88,  // 225: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	91,  // 226: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	98,  // 227: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	79,  // 228: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	101, // 229: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	67,  // 230: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	69,  // 231: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	71,  // 232: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	113, // 233: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	113, // 234: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	212, // [212:235] is the sub-list for method output_type
-	189, // [189:212] is the sub-list for method input_type
-	189, // [189:189] is the sub-list for extension type_name
-	189, // [189:189] is the sub-list for extension extendee
-	0,   // [0:189] is the sub-list for field type_name
+	102, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	9,   // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
+	7,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	7,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
+	7,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	29,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	12,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	119, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	7,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	8,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	13,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	19,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	30,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	119, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	20,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	31,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	32,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	33,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	7,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	32,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	36,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	37,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	37,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	119, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	33,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	39,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	38,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	40,  // 58: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	38,  // 59: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	10,  // 60: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	45,  // 61: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	45,  // 62: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	43,  // 63: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 64: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	46,  // 65: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	46,  // 66: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	43,  // 67: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 68: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	49,  // 69: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	49,  // 70: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	43,  // 71: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	112, // 72: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	53,  // 73: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	58,  // 74: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	46,  // 75: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	43,  // 76: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 77: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	43,  // 78: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	12,  // 79: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	63,  // 80: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	43,  // 81: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 82: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	65,  // 83: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	9,   // 84: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	64,  // 85: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	64,  // 86: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	8,   // 87: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	7,   // 88: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	68,  // 89: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	72,  // 90: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	69,  // 91: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	119, // 92: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 93: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	75,  // 94: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	9,   // 95: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	10,  // 96: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	112, // 97: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	9,   // 98: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	83,  // 99: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	10,  // 100: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	102, // 101: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	94,  // 102: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	93,  // 103: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	90,  // 104: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	87,  // 105: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	92,  // 106: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	88,  // 107: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	119, // 108: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 109: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 110: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 111: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	94,  // 112: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	123, // 113: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	94,  // 114: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	99,  // 115: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	123, // 116: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	94,  // 117: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	99,  // 118: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	10,  // 119: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	102, // 120: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	94,  // 121: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	78,  // 122: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	107, // 123: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	123, // 124: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	4,   // 125: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	94,  // 126: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	82,  // 127: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	99,  // 128: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	11,  // 129: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	124, // 130: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	113, // 131: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	11,  // 132: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	13,  // 133: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	15,  // 134: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	17,  // 135: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	82,  // 136: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	19,  // 137: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 138: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	23,  // 139: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	25,  // 140: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	34,  // 141: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	85,  // 142: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	30,  // 143: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	38,  // 144: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	95,  // 145: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	41,  // 146: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	47,  // 147: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	50,  // 148: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	54,  // 149: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	51,  // 150: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	56,  // 151: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	59,  // 152: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	61,  // 153: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	73,  // 154: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	76,  // 155: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	108, // 156: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	110, // 157: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	111, // 158: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	112, // 159: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	119, // 160: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	12,  // 161: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	14,  // 162: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	16,  // 163: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	18,  // 164: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	84,  // 165: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	20,  // 166: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 167: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	24,  // 168: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	26,  // 169: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	35,  // 170: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	86,  // 171: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	31,  // 172: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	40,  // 173: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	96,  // 174: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	42,  // 175: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	48,  // 176: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	52,  // 177: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	55,  // 178: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	52,  // 179: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 180: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	60,  // 181: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	62,  // 182: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	74,  // 183: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	77,  // 184: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	109, // 185: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	84,  // 186: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	12,  // 187: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	114, // 188: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	115, // 189: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	5,   // 190: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	6,   // 191: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	118, // 192: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	124, // 193: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	122, // 194: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	58,  // 195: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	121, // 196: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	119, // 197: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	123, // 198: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	124, // 199: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	125, // 200: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	11,  // 201: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	13,  // 202: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	15,  // 203: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	17,  // 204: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	19,  // 205: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	21,  // 206: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	23,  // 207: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	25,  // 208: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	27,  // 209: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	34,  // 210: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	38,  // 211: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	78,  // 212: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	80,  // 213: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	87,  // 214: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	89,  // 215: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	97,  // 216: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	103, // 217: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	100, // 218: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	104, // 219: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	66,  // 220: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	68,  // 221: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	70,  // 222: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	116, // 223: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	116, // 224: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	12,  // 225: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	14,  // 226: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	16,  // 227: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	18,  // 228: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	20,  // 229: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	22,  // 230: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	24,  // 231: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	26,  // 232: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	28,  // 233: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	35,  // 234: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	40,  // 235: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	79,  // 236: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	81,  // 237: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	88,  // 238: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	91,  // 239: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	98,  // 240: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	79,  // 241: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	101, // 242: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	105, // 243: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	67,  // 244: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	69,  // 245: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	71,  // 246: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	117, // 247: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	117, // 248: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	225, // [225:249] is the sub-list for method output_type
+	201, // [201:225] is the sub-list for method input_type
+	201, // [201:201] is the sub-list for extension type_name
+	201, // [201:201] is the sub-list for extension extendee
+	0,   // [0:201] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -10898,7 +11276,7 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[103].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[107].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -10927,7 +11305,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[104].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[108].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -10963,7 +11341,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   112,
+			NumMessages:   116,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -38,6 +38,7 @@ const (
 	KV_Watches_FullMethodName        = "/miruvor.kv.v1.KV/Watches"
 	KV_CreateCut_FullMethodName      = "/miruvor.kv.v1.KV/CreateCut"
 	KV_ScanCut_FullMethodName        = "/miruvor.kv.v1.KV/ScanCut"
+	KV_CutChanges_FullMethodName     = "/miruvor.kv.v1.KV/CutChanges"
 	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
 	KV_Dump_FullMethodName           = "/miruvor.kv.v1.KV/Dump"
 	KV_Load_FullMethodName           = "/miruvor.kv.v1.KV/Load"
@@ -86,6 +87,9 @@ type KVClient interface {
 	CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error)
 	// Scan, of the keys as they were at a cut. Any router serves it.
 	ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
+	// Returns a page of the records of a cut that differ from an earlier cut with hold_history. Needs
+	// read on all keys. Fails with HISTORY_GONE if the changes between the two are not known.
+	CutChanges(ctx context.Context, in *CutChangesRequest, opts ...grpc.CallOption) (*CutChangesResponse, error)
 	// Lets the stores discard what only the cut needs. Needs admin on all keys.
 	ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error)
 	// Returns one piece of a collection. Needs feature level 7.
@@ -316,6 +320,16 @@ func (c *kVClient) ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_ScanCutClient = grpc.ServerStreamingClient[ScanResponse]
 
+func (c *kVClient) CutChanges(ctx context.Context, in *CutChangesRequest, opts ...grpc.CallOption) (*CutChangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CutChangesResponse)
+	err := c.cc.Invoke(ctx, KV_CutChanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) ReleaseCut(ctx context.Context, in *ReleaseCutRequest, opts ...grpc.CallOption) (*ReleaseCutResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReleaseCutResponse)
@@ -410,6 +424,9 @@ type KVServer interface {
 	CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error)
 	// Scan, of the keys as they were at a cut. Any router serves it.
 	ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error
+	// Returns a page of the records of a cut that differ from an earlier cut with hold_history. Needs
+	// read on all keys. Fails with HISTORY_GONE if the changes between the two are not known.
+	CutChanges(context.Context, *CutChangesRequest) (*CutChangesResponse, error)
 	// Lets the stores discard what only the cut needs. Needs admin on all keys.
 	ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error)
 	// Returns one piece of a collection. Needs feature level 7.
@@ -481,6 +498,9 @@ func (UnimplementedKVServer) CreateCut(context.Context, *CreateCutRequest) (*Cre
 }
 func (UnimplementedKVServer) ScanCut(*ScanCutRequest, grpc.ServerStreamingServer[ScanResponse]) error {
 	return status.Error(codes.Unimplemented, "method ScanCut not implemented")
+}
+func (UnimplementedKVServer) CutChanges(context.Context, *CutChangesRequest) (*CutChangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CutChanges not implemented")
 }
 func (UnimplementedKVServer) ReleaseCut(context.Context, *ReleaseCutRequest) (*ReleaseCutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseCut not implemented")
@@ -785,6 +805,24 @@ func _KV_ScanCut_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_ScanCutServer = grpc.ServerStreamingServer[ScanResponse]
 
+func _KV_CutChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CutChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).CutChanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_CutChanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).CutChanges(ctx, req.(*CutChangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_ReleaseCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReleaseCutRequest)
 	if err := dec(in); err != nil {
@@ -918,6 +956,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateCut",
 			Handler:    _KV_CreateCut_Handler,
+		},
+		{
+			MethodName: "CutChanges",
+			Handler:    _KV_CutChanges_Handler,
 		},
 		{
 			MethodName: "ReleaseCut",
