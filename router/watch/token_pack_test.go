@@ -65,7 +65,7 @@ func wantRoundTrip(t *testing.T, marks []mark) (packed []byte) {
 	return packed
 }
 
-// The cases are the table in docs/guides/watch.md.
+// docs/guides/watch.md gives the lowest of these figures.
 func TestPackedTokensFitAHeaderOf8KiB(t *testing.T) {
 	for _, c := range []struct {
 		began, shards int
