@@ -2,24 +2,16 @@ package router
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/tap"
 
 	"github.com/miruvor/miruvor/internal/access"
 	pd "github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/shard/request"
 )
 
 // AccessPlacement is a Placement that keeps users. With any other the router is open.
@@ -91,31 +83,4 @@ func (r *Router) editAccess(ctx context.Context, user, remote string, edit func(
 		r.guard.Await(ctx, revision)
 	}
 	return err
-}
-
-// identify adds the caller to the context of a gRPC call. It runs on the connection's reader,
-// so the credentials are checked later, by the gate.
-func (s *server) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
-	var connection *tls.ConnectionState
-	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-		connection = &info.State
-	}
-	caller := s.guard.NewCaller("grpc", p.Addr)
-	load.AttachCaller(p.LocalAddr, caller)
-	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
-	return guard.With(ctx, caller)
-}
-
-// charge applies the quotas of rates to a request from gRPC or HTTP. The Redis listener charges
-// whole commands instead.
-func charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
-	return guard.From(ctx).Charge(func() (string, int, int) {
-		_, keys := request.Parts(r)
-		return request.Name(r), keys, r.SizeVT()
-	})
-}
-
-// chargeCall is charge for a call that consists of many requests.
-func chargeCall(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
-	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
 }

@@ -32,6 +32,10 @@ const minAccessAge = 5 * time.Second
 // maxWriteInterval also spaces the pages of watches, which must not fall behind their leaders' memory (F6).
 const maxWriteInterval = 20 * time.Millisecond
 
+// maxWatchTimeout is how long a shard may be unavailable before its watches end, so that their
+// clients learn of it and try another router.
+const maxWatchTimeout = 5 * time.Second
+
 // Config configures a Router.
 //
 // The daemon derives the fields marked "by memory" from --memory (internal/memory/plans.go). Their

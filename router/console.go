@@ -23,14 +23,14 @@ func (c Config) consoleOptions() console.Options {
 
 // openConsole creates the console and returns the value of rest.Config.Console. That is nil if the
 // console is off, or Config.Placement is no client of a placement driver.
-func (r *Router) openConsole(s *server, registry *prometheus.Registry) func(rest.Host) http.Handler {
+func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http.Handler {
 	client, ok := r.placement.(*pd.Client)
 	if r.config.NoConsole || !ok {
 		return nil
 	}
 	// The whole registry would read /proc for each sample.
 	requests := prometheus.NewRegistry()
-	requests.MustRegister(s.dispatcher.RequestMetrics()...)
+	requests.MustRegister(r.dispatcher.RequestMetrics()...)
 	r.console = console.New(console.Config{
 		Options: r.config.consoleOptions(), Driver: consoleDriver{client, client.Placement()}, Load: r.load,
 		Guard: r.guard, Requests: requests, Metrics: registry, Now: time.Now,

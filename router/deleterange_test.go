@@ -5,12 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
@@ -20,9 +25,9 @@ func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
 			h.put(t, fmt.Sprint("k", i), "v")
 		}
 		ask := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
-		ask.PageToken = router.TokenInLastQuarter(ask, 7, "k5")
+		ask.PageToken = tokenInLastQuarter(ask, 7, "k5")
 		if foreign {
-			ask.PageToken = router.TokenInLastQuarter(ask, 8, "k5")
+			ask.PageToken = tokenInLastQuarter(ask, 8, "k5")
 		}
 		stream, err := h.kv.DeleteRange(t.Context(), ask)
 		for err == nil {
@@ -150,4 +155,9 @@ func TestAnAbandonedDeleteRangeCallDeletesNothing(t *testing.T) {
 	if err := deletion(within(t, 10*time.Second), 1<<32); reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 		t.Errorf("a sequence that has no room for steps: %v", err)
 	}
+}
+
+// tokenInLastQuarter is the token that a cluster of four shards issues in the last one.
+func tokenInLastQuarter(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, key string) []byte {
+	return scan.ResumeToken(r, cluster, &routes.Route{Epoch: &metapb.Epoch{Version: 1}, Range: partition.Range{First: 3 << 30, Last: math.MaxUint32}}, []byte(key))
 }

@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/watch"
 )
 
 // CountKeys counts all keys up to a limit, as for a quota.
 func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err error) {
-	err = r.server.countData(guard.Trusted(ctx), guard.Span{}, false, func([]byte, uint64) bool {
+	err = r.scanner.Count(guard.Trusted(ctx), guard.Span{}, false, func([]byte, uint64) bool {
 		n++
 		return n < limit
 	})
@@ -17,10 +18,13 @@ func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err err
 
 // Methods lists the full names of all gRPC methods.
 func (r *Router) Methods() (names []string) {
-	for service, info := range r.grpc.server.GetServiceInfo() {
+	for service, info := range r.grpc.ServiceInfo() {
 		for _, m := range info.Methods {
 			names = append(names, "/"+service+"/"+m.Name)
 		}
 	}
 	return names
 }
+
+// Watches lets tests watch with a sink of their own.
+func (r *Router) Watches() *watch.Hub { return r.watches }

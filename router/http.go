@@ -2,18 +2,16 @@ package router
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/rest"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
 // openHTTP opens the frontend for HTTP clients, if it has an address.
-func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
+func (r *Router) openHTTP(registry *prometheus.Registry) error {
 	if r.config.HTTPAddr == Off {
 		return nil
 	}
@@ -22,10 +20,10 @@ func (r *Router) openHTTP(s *server, registry *prometheus.Registry) error {
 		return err
 	}
 	f, err := rest.Listen(r.config.HTTPAddr, rest.Config{
-		KV: httpStore{s}, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
+		KV: r.grpc.KV(), Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
-		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(s, registry),
-		Watch: s.watches.Watch, Hosts: r.config.servedHosts(),
+		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(registry),
+		Watch: r.watches.Watch, Hosts: r.config.servedHosts(),
 	})
 	if err != nil {
 		return err
@@ -53,12 +51,4 @@ func (r *Router) HTTPAddr() string {
 		return ""
 	}
 	return r.http.Addr()
-}
-
-// httpStore adapts the router to rest.KV.
-type httpStore struct{ *server }
-
-// Do executes one request and waits for its response.
-func (s httpStore) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
-	return s.do(ctx, r)
 }

@@ -34,7 +34,7 @@ func (r *Router) joinRouters(registry *prometheus.Registry) error {
 		Log:       r.config.Log,
 	})
 	r.mesh.Register(registry)
-	relaypb.RegisterRelayServer(r.grpc.services, relay{r.mesh})
+	relaypb.RegisterRelayServer(r.grpc.Services(), relay{r.mesh})
 	return nil
 }
 
@@ -51,14 +51,14 @@ func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*r
 
 // peerAddr is where other routers reach this one. A wildcard host is replaced by the address of
 // the interface that leads to a placement driver.
-func (r *Router) peerAddr(ctx context.Context) string {
-	addr := cmp.Or(r.config.AdvertisePeer, r.config.Advertise, r.Addr())
+func (c Config) peerAddr(ctx context.Context, bound string) string {
+	addr := cmp.Or(c.AdvertisePeer, c.Advertise, bound)
 	host, port, _ := net.SplitHostPort(addr)
 	if !net.ParseIP(host).IsUnspecified() {
 		return addr
 	}
 	dialer := net.Dialer{Timeout: time.Second}
-	for _, driver := range r.config.PD {
+	for _, driver := range c.PD {
 		if conn, err := dialer.DialContext(ctx, "udp", driver); err == nil { // selects a route and sends nothing
 			host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 			_ = conn.Close()

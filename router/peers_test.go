@@ -12,8 +12,8 @@ func TestThePeerAddressHasNoWildcardHost(t *testing.T) {
 	}
 	defer l.Close()
 	for advertised, want := range map[string]string{"": l.Addr().String(), "[::]:7": "127.0.0.1:7", "0.0.0.0:7": "127.0.0.1:7", "router:7": "router:7"} {
-		r := &Router{grpc: &grpcFrontend{listener: l}, config: Config{Advertise: advertised, PD: []string{l.Addr().String()}}}
-		if got := r.peerAddr(t.Context()); got != want {
+		c := Config{Advertise: advertised, PD: []string{l.Addr().String()}}
+		if got := c.peerAddr(t.Context(), l.Addr().String()); got != want {
 			t.Errorf("%q: got %s, want %s", advertised, got, want)
 		}
 	}

@@ -12,20 +12,25 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
+	"github.com/miruvor/miruvor/router/calls"
 	"github.com/miruvor/miruvor/router/console"
+	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/rest"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/rpc"
+	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/router/watch"
 )
 
 // Router is one proxy process. It holds no state that must survive it: routes and users come from
@@ -47,13 +52,19 @@ type Router struct {
 	cache     *routes.Cache
 	pool      *backend.Pool
 	guard     *guard.Guard
-	server    *server
+
+	dispatcher *dispatch.Dispatcher
+	calls      *calls.Runner
+	scanner    *scan.Scanner
+	watches    *watch.Hub
+	unread     *budget.Budget // the large responses that gRPC clients have not read
+	gathered   *calls.GatherLimiter
 
 	recorder    *load.Recorder
 	connections load.Connections
 	load        *load.Service
 
-	grpc      *grpcFrontend
+	grpc      *rpc.Server
 	redis     *redis           // nil if disabled
 	mesh      *pubsub.Mesh     // nil without redis
 	http      *rest.Server     // nil if disabled
@@ -64,6 +75,17 @@ type Router struct {
 	stopping  chan struct{} // closed when new requests are turned away
 }
 
+// frontend serves one client protocol. Its port is open from construction.
+type frontend interface {
+	// Serve answers until Drain, and then returns nil.
+	Serve() error
+	// Drain stops accepting, waits for requests in flight until ctx ends, and aborts the rest. The
+	// router already rejects new requests.
+	Drain(ctx context.Context)
+	// Close releases the port. After Serve it does nothing.
+	Close()
+}
+
 // New listens on the configured addresses and starts nothing. Run must follow.
 func New(c Config) (*Router, error) {
 	c = c.withDefaults()
@@ -72,7 +94,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -114,11 +136,11 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.guard.CountData(ctx, r.server.countData, r.config.Log)
+		r.guard.CountData(ctx, r.scanner.Count, r.config.Log)
 		return nil
 	})
 	g.Go(func() error {
-		r.server.watches.Run(r.stopping)
+		r.watches.Run(r.stopping)
 		return nil
 	})
 	if r.config.MaxAccessAge > 0 {
@@ -174,19 +196,43 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		Credentials:   creds,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
-		Notice:        func(list *kvpb.Response) { r.server.dispatcher.Adopt(list) },
+		Notice:        func(list *kvpb.Response) { r.dispatcher.Adopt(list) },
 		Log:           r.config.Log,
 	})
 	return err
 }
 
+// openCalls creates what all listeners share to run the calls of their clients.
+func (r *Router) openCalls(registry *prometheus.Registry) error {
+	r.unread = &budget.Budget{Max: r.config.MaxHeldBytes}
+	r.dispatcher = dispatch.New(dispatch.Config{
+		Routes:           r.cache,
+		Stores:           r.pool,
+		MaxInflight:      r.config.MaxInflight,
+		MaxInflightBytes: r.config.MaxInflightBytes,
+		UnreadResponses:  r.unread,
+		QueueOf:          rpc.NewQueues(r.config.MaxInflightBytes).Of,
+		SlowRequest:      r.config.SlowRequest,
+		WriteInterval:    r.config.WriteInterval,
+		NoTxnGroups:      r.config.NoTxnGroups,
+		Recorder:         r.recorder,
+		Log:              r.config.Log,
+		Metrics:          registry,
+	})
+	r.calls = &calls.Runner{Dispatcher: r.dispatcher, Routes: r.cache, DefaultTimeout: r.config.DefaultTimeout, Stopping: r.stopping}
+	r.gathered = calls.NewGatherLimiter(r.config.MaxHeldBytes, r.dispatcher)
+	r.scanner = scan.New(scan.Config{Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes})
+	r.watches = watch.NewHub(watch.Config{
+		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry,
+		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
+	})
+	return nil
+}
+
 // listen opens all ports.
 func (r *Router) listen(registry *prometheus.Registry) error {
-	s := r.newServer(registry)
-	r.server = s
-	s.watches = s.newHub(registry)
-	for _, open := range []func(*server, *prometheus.Registry) error{r.openGRPC, r.openAdmin, r.openRedis, r.openHTTP} {
-		if err := open(s, registry); err != nil {
+	for _, open := range []func(*prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
+		if err := open(registry); err != nil {
 			return err
 		}
 	}
@@ -202,7 +248,7 @@ func (r *Router) onRoutes(t *routes.Table) {
 		r.mesh.SetRouters(t.Cluster, t.Routers)
 	}
 	r.guard.ShareAmong(len(t.Routers))
-	r.grpc.setHealth(healthpb.HealthCheckResponse_SERVING)
+	r.grpc.SetReady()
 }
 
 // attach keeps this router registered for discovery.
@@ -212,7 +258,7 @@ func (r *Router) attach(ctx context.Context) error {
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
 	}
 	self.KnowsStorageQuotas = true
-	self.PeerAddr = r.peerAddr(ctx)
+	self.PeerAddr = r.config.peerAddr(ctx, r.Addr())
 	r.load.SetAddr(self.PeerAddr)
 	if r.mesh != nil {
 		self.PeerId = r.mesh.ID()
@@ -240,23 +286,23 @@ func (r *Router) advertised(addr string) string {
 
 // stop reports not ready, waits for LeaveDelay, rejects new requests and drains the frontends.
 func (r *Router) stop() {
-	r.config.Log.Info("router stopping", "inflight", r.server.dispatcher.Inflight())
-	r.grpc.health.Shutdown()
+	r.config.Log.Info("router stopping", "inflight", r.dispatcher.Inflight())
+	r.grpc.SetLeaving()
 	close(r.leaving)
 	<-time.After(r.config.LeaveDelay)
 
 	close(r.stopping)
 	ctx, cancel := context.WithTimeout(context.Background(), r.config.StopTimeout)
 	defer cancel()
-	cancelAbort := context.AfterFunc(ctx, r.server.dispatcher.Close)
+	cancelAbort := context.AfterFunc(ctx, r.dispatcher.Close)
 	var drained sync.WaitGroup
 	for _, f := range r.frontends {
 		drained.Go(func() { f.Drain(ctx) })
 	}
 	drained.Wait()
-	r.server.dispatcher.Drain(ctx)
+	r.dispatcher.Drain(ctx)
 	cancelAbort()
-	r.server.dispatcher.Close()
+	r.dispatcher.Close()
 	r.pool.Close()
 	_ = r.telemetry.Close(ctx) // it has nothing to lose
 }

@@ -17,6 +17,7 @@ var layers = [][]string{
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
 		"router/optimistic", "router/pubsub", "router/dispatch", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
+		"router/rpc", "router/calls", "router/scan",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
 	},
 	{"kvnode", "router", "pd"},
@@ -39,6 +40,10 @@ var neighbours = map[string][]string{
 
 	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
 	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
+
+	"router/calls": {"router/dispatch", "router/guard", "router/routes"},
+	"router/scan":  {"router/calls", "router/cut", "router/dispatch", "router/guard", "router/parts", "router/routes"},
+	"router/rpc":   {"router/calls", "router/cut", "router/dispatch", "router/guard", "router/load", "router/parts", "router/routes", "router/scan", "router/watch", "pd/client"},
 
 	"router/console":    {"router/guard", "router/rest", "pd/client"},
 	"router/cut":        {"router/parts", "router/routes"},

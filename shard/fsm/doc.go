@@ -7,7 +7,7 @@
 //
 //	to change                                     edit
 //	what a command does; a range deletion         package effect; deleterange.go
-//	keys per step of a range deletion; the most   router/deleterange.go; shard/command/command.go
+//	keys per step of a range deletion; the most   router/scan/config.go; shard/command/command.go
 //	how an entry is applied                       machine.go
 //	the bytes applied in one commit               run.go (MaxEffects)
 //	what a command costs; when a run pauses       cost.go

@@ -1,0 +1,10 @@
+package calls
+
+import "time"
+
+// maxDeadlineMargin is the most by which a request ends before its client's deadline.
+const maxDeadlineMargin = 50 * time.Millisecond
+
+// freeValueBytes are not charged. One stream can have thousands of responses waiting, so this is
+// far below budget.FreeBytes.
+const freeValueBytes = 2 << 10

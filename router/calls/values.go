@@ -1,0 +1,44 @@
+package calls
+
+import (
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// ValueCost returns the bytes to charge for a value.
+func ValueCost(size int) int {
+	if size <= freeValueBytes {
+		return 0
+	}
+	return size
+}
+
+// AcquireValues keeps large values from taking all the room of medium ones.
+func AcquireValues(b *budget.Budget, cost int) bool {
+	if cost > budget.FreeBytes {
+		return b.TryAcquireSparing(cost)
+	}
+	return b.TryAcquire(cost)
+}
+
+// ResponseCost returns the bytes to charge for a response.
+func ResponseCost(r *kvpb.Response) int { return ValueCost(request.ValueBytes(r)) }
+
+// PieceInHead returns an encoded kvpb.Piece with all elements of a small collection, or nil. It stays
+// encoded because budgets count bytes, and a decoded element takes over a hundred more.
+func PieceInHead(t kvpb.ValueType, head []byte) []byte {
+	if len(head) == 0 {
+		return nil
+	}
+	piece, whole := collection.PieceInHead(collection.Type(t), head)
+	if !whole {
+		return nil
+	}
+	encoded, err := write.PieceMessage(&piece).MarshalVT()
+	invariant.NoError(err, "encode a piece")
+	return encoded
+}

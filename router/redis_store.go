@@ -1,0 +1,157 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/calls"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/watch"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// redisStore adapts the router to resp.Store.
+type redisStore struct {
+	calls   *calls.Runner
+	scanner *scan.Scanner
+	watches *watch.Hub
+}
+
+// Start begins a flight. There are no deadlines in the Redis protocol, so each
+// request has the default one.
+func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
+	s.StartUntil(ctx, r, time.Now().Add(s.calls.DefaultTimeout), respond)
+}
+
+// Timeout is the time of a request of Start.
+func (s redisStore) Timeout() time.Duration { return s.calls.DefaultTimeout }
+
+// StartUntil is Start for a command that has used a part of its time.
+func (s redisStore) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	if d := cmp.Or(request.CheckOwn(r), s.calls.CheckServing()); d != nil {
+		respond(kvpb.ErrorResponse(d))
+		return
+	}
+	s.calls.Dispatcher.Start(ctx, r, deadline, respond)
+}
+
+var internalCtx = guard.Trusted(context.Background())
+
+// StartInternal also serves while the router drains, so that running scripts can commit.
+func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+	if r.GetFetchNodes() == nil { // a kind that the check refuses, because no client may send it
+		if d := request.CheckOwn(r); d != nil {
+			respond(kvpb.ErrorResponse(d))
+			return
+		}
+	}
+	if o.FailFast {
+		s.calls.Dispatcher.StartFailFast(internalCtx, r, s.until(o), respond)
+		return
+	}
+	s.calls.Dispatcher.Start(internalCtx, r, s.until(o), respond)
+}
+
+// StartWait waits at the key's leader, for a blocking command.
+func (s redisStore) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
+	s.calls.Dispatcher.StartWait(ctx, key, seen, func(r *kvpb.Response) {
+		respond(r.GetWait().GetChanged(), r.GetWait().GetVersion(), r.GetError())
+	})
+}
+
+// Scan yields the merged records of all shards until yield has enough.
+func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+	return s.scanner.Each(ctx, r, yield)
+}
+
+// DeleteRange deletes keys in steps, without reporting progress.
+func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error {
+	return s.scanner.DeleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
+}
+
+// follow is a resp.Feed. It is one watch of all keys, whatever the number of clients.
+func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
+	// It holds one message without values at a time, and must not wait for slow clients to free memory.
+	unlimited := &budget.Budget{Max: math.MaxInt64}
+	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
+		Budget: unlimited,
+		Send: func(m *kvpb.WatchResponse, charged int) error {
+			send(m.Changes)
+			unlimited.Release(charged)
+			return nil
+		},
+	})
+}
+
+// Ready reports whether the router has routes.
+func (s redisStore) Ready() bool { return s.calls.Routes.Table() != nil }
+
+// shardOf returns zero without routes.
+func (s redisStore) shardOf(key []byte) ident.ShardID {
+	if table := s.calls.Routes.Table(); table != nil {
+		return table.Find(key).Shard
+	}
+	return 0
+}
+
+// Status tells the state of the routes.
+func (s redisStore) Status() resp.Status {
+	st := resp.Status{Inflight: s.calls.Dispatcher.Inflight(), RoutesAge: -time.Millisecond}
+	table := s.calls.Routes.Table()
+	if table == nil {
+		return st
+	}
+	st.RoutesVersion = table.Version.GetCounter()
+	st.RoutesAge = time.Since(table.Learned)
+	for _, route := range table.Routes() {
+		st.Shards++
+		if route.Leader != 0 {
+			st.ShardsWithLeader++
+		}
+		if copies := len(route.Stores); st.Copies == 0 || copies < st.Copies {
+			st.Copies = copies
+		}
+	}
+	return st
+}
+
+// StartTxn runs a Txn with the limits of X16, or an atomic batch, over any keys.
+func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
+	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
+		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
+		return
+	}
+	s.calls.Dispatcher.StartTxn(ctx, r, o, s.until(o), respond)
+}
+
+// StartTxnInternal is to StartTxn what StartInternal is to Start.
+func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
+	if d := checkLarge(r); d != nil {
+		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
+		return
+	}
+	s.calls.Dispatcher.StartTxn(internalCtx, r, o, s.until(o), respond)
+}
+
+func (s redisStore) until(o transact.Options) time.Time {
+	if !o.Until.IsZero() {
+		return o.Until
+	}
+	return time.Now().Add(s.calls.DefaultTimeout)
+}
+
+func checkLarge(r *kvpb.Request) *kvpb.ErrorDetail {
+	if r.GetBatchWrite().GetAtomic() {
+		return request.CheckOwn(r)
+	}
+	return write.CheckLargeTxn(&kvpb.LargeTxnRequest{Txn: r.GetTxn()})
+}

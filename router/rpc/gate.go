@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"context"
+	"strings"
+	"unicode"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/untrusted"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/dispatch"
+	"github.com/miruvor/miruvor/router/guard"
+)
+
+// newGate bounds what gRPC calls take before admission sees their requests.
+func (s *service) newGate() *untrusted.Gate {
+	return untrusted.NewGate(untrusted.Config{
+		Trust: trustOf, AdmitUnknown: admitUnknown,
+		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + maxUnaryCalls(s.config.MaxInflightBytes), // a Go client keeps one stream
+		MaxBytes: maxReceivingBytes(s.config.MaxInflightBytes),
+		OnBusy:   func() { s.calls.Dispatcher.CountRejection(dispatch.CauseReceiving) },
+	})
+}
+
+// trustOf may wait for a hash. Every caller of an open cluster is a user.
+func trustOf(ctx context.Context) untrusted.Trust {
+	switch method, _ := grpc.Method(ctx); {
+	case method == relaypb.Relay_Forward_FullMethodName && tlsconfig.PeerFrom(ctx).Node:
+		return untrusted.Node
+	case guard.From(ctx).Err() == nil:
+		return untrusted.User
+	}
+	return untrusted.Unknown
+}
+
+// admitUnknown refuses the calls of the KV service at their headers. Stream refuses each request
+// instead: Go clients take the end of a stream for a lost connection, and would report an unknown
+// outcome rather than the missing credentials.
+func admitUnknown(ctx context.Context, fullMethod string) error {
+	method, isKV := strings.CutPrefix(fullMethod, "/"+kvpb.KV_ServiceDesc.ServiceName+"/")
+	if !isKV || fullMethod == kvpb.KV_Stream_FullMethodName {
+		return nil
+	}
+	if d := guard.From(ctx).Authenticate(actionOf(method), ""); d != nil {
+		return kvpb.Error(d)
+	}
+	return nil
+}
+
+// actionOf names a method as the audit log does: BatchGet is batch_get.
+func actionOf(method string) string {
+	var action strings.Builder
+	for i, r := range method {
+		if i > 0 && unicode.IsUpper(r) {
+			action.WriteByte('_')
+		}
+		action.WriteRune(unicode.ToLower(r))
+	}
+	return action.String()
+}

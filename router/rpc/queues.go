@@ -1,0 +1,42 @@
+package rpc
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Queues finds the bounded gRPC queue in which a request takes a slot: its client's stream, or the
+// open unary calls. Requests that wait for an unavailable shard must not fill it.
+type Queues struct {
+	unary budget.Budget // counts the waiting requests of unary calls
+}
+
+// NewQueues returns the queues of a Server with this Config.MaxInflightBytes.
+func NewQueues(maxInflightBytes int64) *Queues {
+	return &Queues{unary: budget.Budget{Max: maxUnaryCalls(maxInflightBytes)}}
+}
+
+type queueKey struct{}
+
+// withQueue marks the requests of one client's stream; waiting counts those in a backoff.
+func withQueue(ctx context.Context, waiting *budget.Budget) context.Context {
+	return context.WithValue(ctx, queueKey{}, waiting)
+}
+
+// Of implements dispatch.Config.QueueOf. It returns nil for other protocols, and for the calls that
+// consist of many requests.
+func (q *Queues) Of(ctx context.Context) *budget.Budget {
+	if queue, ok := ctx.Value(queueKey{}).(*budget.Budget); ok {
+		return queue
+	}
+	switch method, _ := grpc.Method(ctx); method {
+	case "", kvpb.KV_BatchGet_FullMethodName, kvpb.KV_BatchWrite_FullMethodName, kvpb.KV_Scan_FullMethodName, kvpb.KV_DeleteRange_FullMethodName,
+		kvpb.KV_Watch_FullMethodName, kvpb.KV_Watches_FullMethodName:
+		return nil
+	}
+	return &q.unary
+}

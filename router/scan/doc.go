@@ -1,0 +1,16 @@
+// Package scan runs the calls that walk over a range of keys in all shards: scans, range deletions,
+// and the counts of storage quotas. All listeners share one Scanner. docs/internals/storage.md follows a
+// scan to the stores.
+//
+//	to change                                    edit
+//	the size of messages, pages and steps        config.go
+//	scans at once; the window of one             router/config.go; internal/memory/plans.go
+//	who may scan; what a message holds           scan.go
+//	the order of records; when pages are read    merge.go
+//	a scan of a backup's cut                     cut.go
+//	range deletions                              deleterange.go
+//	the counts of quotas                         count.go
+//	page tokens; those of shards that have split token.go; token_split.go
+//
+// The goroutine of a call owns its state. The package must not import a listener.
+package scan

@@ -1,0 +1,29 @@
+package scan
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// checkRange checks the bounds of a scan or range deletion. The start may be one byte longer
+// than a key, to resume after a key of maximum length.
+func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
+	if len(prefix) > 0 && len(start)+len(end) > 0 {
+		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a range is either a prefix, or a start and an end")
+	}
+	for _, bound := range [][]byte{prefix, start[:max(1, len(start))-1], end} {
+		if len(bound) > command.MaxKey {
+			return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+				"a bound of the range has %d bytes, keys have at most %d", len(bound), command.MaxKey)
+		}
+	}
+	return nil
+}
+
+// bounds returns the start and the exclusive end of a range that is given either way.
+func bounds(prefix, start, end []byte) (from, to []byte) {
+	if len(prefix) > 0 {
+		return prefix, kvpb.PrefixEnd(prefix)
+	}
+	return start, end
+}

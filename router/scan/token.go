@@ -1,0 +1,110 @@
+package scan
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A page token holds a position but no leader or generation, so it survives changes of both:
+//
+//	format u8, checksum u32 of the requested range, position
+//
+// For a scan the position is the last key returned. For a range deletion it is a hash in the
+// shard (resumeHash) and the key to resume at. Tokens are opaque to clients; the checksum
+// detects those of another call. A scan's token is valid in any cluster. token_split.go has the
+// position of a range deletion in a shard that comes from a split.
+const (
+	tokenFormat = 1
+	tokenHead   = 5
+)
+
+func token(checksum uint32, position []byte) []byte {
+	b := append(make([]byte, 0, tokenHead+len(position)), tokenFormat)
+	return append(binary.BigEndian.AppendUint32(b, checksum), position...)
+}
+
+// position validates a token and returns its position.
+func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
+	switch {
+	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has an invalid length of %d bytes: pass it unchanged", len(token))
+	case token[0] == splitTokenFormat:
+		return nil, foreignToken() // a range deletion's
+	case token[0] != tokenFormat:
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
+	case binary.BigEndian.Uint32(token[1:]) != checksum:
+		return nil, foreignToken()
+	}
+	return token[tokenHead:], nil
+}
+
+// checksum tells calls apart that ask for different ranges.
+func checksum(call byte, reverse bool, parts ...[]byte) uint32 {
+	b := []byte{call, 0}
+	if reverse {
+		b[1] = 1
+	}
+	for _, part := range parts {
+		b = append(binary.AppendUvarint(b, uint64(len(part))), part...)
+	}
+	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
+}
+
+func scanChecksum(r *kvpb.ScanRequest) uint32 {
+	return checksum('s', r.Reverse, r.Start, r.End, r.Prefix)
+}
+
+func scanToken(r *kvpb.ScanRequest, last []byte) []byte { return token(scanChecksum(r), last) }
+
+// lastKey is where the scan of a token ended.
+func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
+	last, d := position(r.PageToken, scanChecksum(r))
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	if d == nil && (bytes.Compare(last, start) < 0 || len(end) > 0 && bytes.Compare(last, end) >= 0) {
+		return nil, damagedToken()
+	}
+	return last, d
+}
+
+func foreignToken() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token belongs to another range or direction, or is damaged")
+}
+
+func damagedToken() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: restart without a token")
+}
+
+// resumeHash names a shard in the token of a range deletion. Such a token claims
+// that earlier shards are done, which is true only in the cluster that issued it.
+// So the cluster ID selects one of the shard's hashes, of which there are at
+// least 2^20. Routers of older releases accept any of them, and issue the first.
+func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
+	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
+}
+
+func deleteChecksum(r *kvpb.DeleteRangeRequest) uint32 {
+	return checksum('d', false, r.Start, r.End, r.Prefix)
+}
+
+func deleteToken(r *kvpb.DeleteRangeRequest, hash partition.Hash, key []byte) []byte {
+	return token(deleteChecksum(r), append(binary.BigEndian.AppendUint32(nil, uint32(hash)), key...))
+}
+
+// deletedTo is where the range deletion of a token goes on.
+func deletedTo(r *kvpb.DeleteRangeRequest) (hash partition.Hash, key []byte, d *kvpb.ErrorDetail) {
+	at, d := position(r.PageToken, deleteChecksum(r))
+	start, _ := bounds(r.Prefix, r.Start, r.End)
+	if d == nil && (len(at) < 4 || bytes.Compare(at[4:], start) < 0) {
+		d = damagedToken()
+	}
+	if d != nil {
+		return 0, nil, d
+	}
+	return partition.Hash(binary.BigEndian.Uint32(at)), at[4:], nil
+}
