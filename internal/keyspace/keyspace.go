@@ -45,6 +45,19 @@ func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
 	return k, key, true
 }
 
+// InDatabase0 returns the full key that has the same name in database 0 of its namespace. A key of no
+// keyspace stays as it is.
+func InDatabase0(full []byte) []byte {
+	if !Reserved(full) {
+		return full
+	}
+	k, key, ok := Parse(full)
+	if !ok || k.DB == 0 {
+		return full
+	}
+	return k.Namespace.Database(0).Key(key)
+}
+
 // Prefix returns what precedes each key. It is empty for the root's database 0.
 func (k Keyspace) Prefix() []byte {
 	switch {

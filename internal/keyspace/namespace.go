@@ -38,17 +38,26 @@ func validName(name []byte) bool {
 // NamespaceOf returns the namespace of a full key or channel, and what follows its prefix. It fails
 // if the prefix is reserved for namespaces but names none.
 func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
-	if !InNamespace(full) {
-		return Namespace{}, full, true
+	prefix, rest, ok := CutNamespace(full)
+	if len(prefix) > 0 {
+		n.Spread = hasPrefix(prefix, spreadStart)
+		start, end := n.marks()
+		n.Name = string(prefix[len(start) : len(prefix)-len(end)])
 	}
-	n.Spread = hasPrefix(full, spreadStart)
-	start, end := n.marks()
+	return n, rest, ok
+}
+
+// CutNamespace is NamespaceOf with the namespace's prefix as the result. It does not allocate.
+func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
+	if !InNamespace(full) {
+		return nil, full, true
+	}
+	start, end := Namespace{Spread: hasPrefix(full, spreadStart)}.marks()
 	name, rest, found := bytes.Cut(full[len(start):], []byte(end))
 	if !found || !validName(name) {
-		return Namespace{}, nil, false
+		return nil, nil, false
 	}
-	n.Name = string(name)
-	return n, rest, true
+	return full[:len(full)-len(rest)], rest, true
 }
 
 // IsRoot reports whether n is the namespace of connections that have no other.

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
 const (
@@ -60,7 +62,8 @@ func (t *Table) NewClient(owner string, broadcast bool) *Client {
 // Owner returns the user whose share pays for the keys and prefixes.
 func (c *Client) Owner() string { return c.owner }
 
-// AddPrefixes adds all prefixes, or none if they do not fit the owner's share.
+// AddPrefixes adds all prefixes, or none if they do not fit the owner's share. They are those of full
+// keys in database 0.
 func (c *Client) AddPrefixes(prefixes []string) bool {
 	t, size := c.table, 0
 	for _, prefix := range prefixes {
@@ -238,8 +241,9 @@ func (c *Client) tracks(key []byte) bool {
 	if !c.broadcast {
 		return c.keys[string(key)] != nil
 	}
+	name := keyspace.InDatabase0(key)
 	return slices.ContainsFunc(c.prefixes, func(prefix string) bool {
-		return len(prefix) <= len(key) && string(key[:len(prefix)]) == prefix
+		return len(prefix) <= len(name) && string(name[:len(prefix)]) == prefix
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -127,12 +128,18 @@ func (t *Table) Apply(changes []*kvpb.Change) {
 
 func (t *Table) stripeOf(key []byte) *Moment { return &t.recent[maphash.Bytes(t.seed, key)%stripes] }
 
+// addForPrefixes matches a key by its name in database 0: as in Redis, a prefix holds in every database.
 func (t *Table) addForPrefixes(key []byte) {
+	if len(t.lengths) == 0 {
+		return
+	}
+	name := keyspace.InDatabase0(key)
+	namespace, _, _ := keyspace.CutNamespace(name)
 	for length := range t.lengths {
-		if length > len(key) {
+		if length > len(name) || length < len(namespace) { // a shorter prefix is one of the root
 			continue
 		}
-		for c := range t.prefixes[string(key[:length])] {
+		for c := range t.prefixes[string(name[:length])] {
 			t.add(c, key)
 		}
 	}
